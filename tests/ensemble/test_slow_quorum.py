@@ -190,21 +190,24 @@ def test_pipelines_of_small_writes_leave_the_buffers_to_a_quiet_client(scope):
         equal({len(results) for results in pipelines}, {len(requests)})
 
 
-def test_idle_connections_do_not_reduce_the_share_of_a_pipeline(scope):
+@pytest.mark.parametrize(("connections", "reads"), [(2000, 0), (41, 1)], ids=["idle_connections", "reads_between_writes"])
+def test_a_pipeline_of_small_writes_keeps_its_share(scope, connections, reads):
     raise_file_limit()
     cluster = start(scope, "ooo")
     leader = cluster.servers[2]
-    clients = [leader.client(timeout_ms=600_000) for _ in range(2000)]
+    clients = [leader.client(timeout_ms=600_000) for _ in range(connections)]
     small, crowd = clients[0], clients[1:41]
     large = [wire.set_data("/value", bytes(100_000))] * 10
+    small.create("/small")
 
     with slow_quorum(cluster, 8_000_000), concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
         results = pool.map(lambda client: results_until_closed(client, large), crowd)
         wait("the crowd to write", lambda: leader.mntr("proposal_count") > len(clients) + len(crowd))
 
         # Together they weigh as much as one of the crowd's writes.
-        count = small.send([wire.set_data("/value", bytes(200))] * 200)
-        zxids = [int.from_bytes(small.read_frame()[4:12], "big") for _ in range(count)]
+        step = [wire.set_data("/small", bytes(200))] + [wire.get_data("/small")] * reads
+        count = small.send(step * (200 // len(step)))
+        zxids = [int.from_bytes(small.read_frame()[4:12], "big") for _ in range(count)][:: len(step)]
         turns = 1 + sum(later > earlier + 1 for earlier, later in itertools.pairwise(zxids))
         assert turns <= 5
         equal({len(each) for each in results}, {len(large)})

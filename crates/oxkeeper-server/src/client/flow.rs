@@ -26,7 +26,9 @@ pub(super) struct Flow {
     place: Option<Place>,
     /// What is left of a granted place, until the end of the turn.
     credit: Option<usize>,
-    /// See [`Place::finish`].
+    /// Reads have used some of its last place.
+    has_spent_on_reads: bool,
+    /// See [`Place::finish`]. It advances with the credit that is spent.
     last_finish: u64,
     /// Its last write came through the queue.
     was_queued: bool,
@@ -109,6 +111,7 @@ impl Flow {
         weight: usize,
         following: usize,
     ) {
+        self.has_spent_on_reads = false;
         let owner = (link.thread, link.conn);
         self.place = Some(queue.join(owner, weight, following, self.last_finish));
     }
@@ -116,7 +119,27 @@ impl Flow {
     /// Returns whether the place of an earlier write covers this one too.
     pub(super) fn spend_credit(&mut self, weight: usize) -> bool {
         self.credit = self.credit.and_then(|credit| credit.checked_sub(weight));
+        if self.has_credit() {
+            self.last_finish += weight as u64;
+        }
+        self.has_credit()
+    }
+
+    #[inline]
+    pub(super) fn has_credit(&self) -> bool {
         self.credit.is_some()
+    }
+
+    #[inline]
+    pub(super) fn on_pipelined_read(&mut self, bytes: usize) {
+        if self.has_credit() {
+            self.has_spent_on_reads = true;
+            self.spend_credit(bytes);
+        }
+    }
+
+    pub(super) fn has_spent_on_reads(&self) -> bool {
+        self.has_spent_on_reads
     }
 
     /// The queue has given the unused room to other connections by the next turn.
@@ -169,7 +192,7 @@ impl Flow {
         if let Some(place) = &self.place {
             self.credit = Some(place.spare);
         }
-        self.was_queued = self.credit.is_some();
+        self.was_queued = self.has_credit();
     }
 
     pub(super) fn is_heavy_writer(&self, now: Millis) -> bool {

@@ -18,7 +18,7 @@ use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{Millis, OpCode};
 
 /// Less output than this is about to be sent, and is not worth counting.
-pub(super) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
+pub(crate) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
 
 /// A read that has waited for this long closes stuck clients, and goes ahead of newer reads.
 pub(super) const OVERDUE: Millis = Millis(1000);
@@ -159,9 +159,10 @@ impl Pipeline {
             || of_commits && self.write_bytes > 0 && self.write_bytes / 3 >= self.room.to_commit
     }
 
+    /// `has_credit` if the place of an earlier write in the queue of writes has room left.
     #[inline]
-    pub(super) fn wait_of_read(self) -> Option<Wait> {
-        (self.is_at_limit || self.has_its_share(false)).then_some(Wait::Pipeline)
+    pub(super) fn wait_of_read(self, has_credit: bool) -> Option<Wait> {
+        (self.is_at_limit || self.has_its_share(false) && !has_credit).then_some(Wait::Pipeline)
     }
 }
 

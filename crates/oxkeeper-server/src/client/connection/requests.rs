@@ -269,8 +269,12 @@ impl Connection {
             return Ok(());
         }
 
-        // The connection would be charged for more than it can submit in its turn.
-        let following = (others * weight).min(port.turn_work_max);
+        // It cannot submit more in one turn. The input does not show the size of a read's response.
+        let following = if self.flow.has_spent_on_reads() {
+            port.turn_work_max
+        } else {
+            (others * weight).min(port.turn_work_max)
+        };
         self.flow
             .join(&port.core.writes, &self.link, weight, following);
         Err(Wait::Window.into())

@@ -109,7 +109,7 @@ impl Connection {
             Demand::Read { is_large } => self.wait_of_read(port, is_large, pass.now),
             Demand::PipelinedRead { is_large } => self
                 .wait_of_read(port, is_large, pass.now)
-                .or_else(|| self.pipeline(port).wait_of_read()),
+                .or_else(|| self.pipeline(port).wait_of_read(self.flow.has_credit())),
             Demand::Write(op) => return self.decide_write(port, op, pass.now),
         };
         wait.map_or(Decision::Proceed, Decision::Wait)

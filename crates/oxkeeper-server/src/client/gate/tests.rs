@@ -173,7 +173,7 @@ fn a_pipelined_read_waits_for_memory_and_not_for_the_quorum() {
     let pipeline = Some(Wait::Pipeline);
     check(
         IDLE,
-        Pipeline::wait_of_read,
+        |p| p.wait_of_read(false),
         &[
             (
                 "slow quorum",
@@ -182,6 +182,18 @@ fn a_pipelined_read_waits_for_memory_and_not_for_the_quorum() {
             ),
             ("its share", |p| p.bytes = 2 * WINDOW, pipeline),
             ("too many", |p| p.is_at_limit = true, pipeline),
+        ],
+    );
+}
+
+#[test]
+fn a_place_in_the_queue_covers_the_reads_between_its_writes() {
+    check(
+        IDLE,
+        |p| p.wait_of_read(true),
+        &[
+            ("its share", |p| p.bytes = 2 * WINDOW, None),
+            ("too many", |p| p.is_at_limit = true, Some(Wait::Pipeline)),
         ],
     );
 }

@@ -161,7 +161,7 @@ pub(crate) struct Place {
     queue: Arc<WriteQueue>,
     key: Key,
     weight: usize,
-    /// The part of `weight` for the writes after the first.
+    /// The part of `weight` for the requests after the first write.
     pub spare: usize,
 }
 
@@ -170,9 +170,9 @@ impl Place {
         !lock(&self.queue.state).queue.contains(self.key)
     }
 
-    /// For the connection's next [`WriteQueue::join`], once this write has proceeded.
+    /// For the connection's next [`WriteQueue::join`], once the first write has proceeded.
     pub(crate) fn finish(&self) -> u64 {
-        self.key.start + self.weight as u64
+        self.key.start + (self.weight - self.spare) as u64
     }
 }
 
