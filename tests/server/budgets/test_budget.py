@@ -314,7 +314,7 @@ def test_one_large_event_for_many_watchers_stays_within_the_limit(scope):
 def test_a_burst_of_events_that_fits_in_memory_closes_no_watcher(scope):
     raise_file_limit()
     server = Server(scope, LIMITED, "memoryLimitInMb=64").start().ready()
-    writer, *watchers = (Pipeline(server) for _ in range(2000))
+    writer, *watchers = (Pipeline(server) for _ in range(1700))
     path = "/" + "x" * 60
     equal(writer.one(create(path)), 0)
     for watcher in watchers:
@@ -323,6 +323,26 @@ def test_a_burst_of_events_that_fits_in_memory_closes_no_watcher(scope):
     equal(writer.run([put(path, 0)] * 100), [0] * 100)
     assert not any(watcher.is_closed() for watcher in watchers)
     check_peak(server, limit=64)
+
+
+def test_a_burst_of_events_beside_paused_watchers_stays_within_the_limit(scope):
+    raise_file_limit()
+    server = Server(scope, LIMITED).start().ready()
+    writer = Pipeline(server)
+
+    def watched_path(letter, watchers):
+        path = "/" + letter * 220
+        equal(writer.one(create(path)), 0)
+        for _ in range(watchers):
+            equal(Pipeline(server).one((ADD_WATCH, path, RECURSIVE)), 0)
+        return path
+
+    # Their unread events take most of the buffers' half of the free memory.
+    paused, busy = watched_path("x", 40), watched_path("y", 4800)
+    writer.pipeline([put(paused, 0)] * 4000)
+
+    equal(writer.one(multi(*[put(busy, 0)] * 64)), 0)
+    check_peak(server)
 
 
 def test_a_refused_multi_is_not_decoded_whole(scope):

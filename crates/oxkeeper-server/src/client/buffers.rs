@@ -59,26 +59,37 @@ impl ClientPort {
     /// holds its lock. Returns whether it has grown.
     #[inline]
     pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
-        let capacity = waiting.bytes.capacity();
-        let bytes = if capacity <= KEPT_BYTES_MAX {
-            0
-        } else if capacity <= SMALL_OUTPUT_BYTES {
-            // One round of the core can fill these for clients that read at once. The buffers get
-            // half of the free memory, so this closes such clients only when all of it is taken.
-            capacity / 2
-        } else {
-            capacity
-        };
-
+        let bytes = Some(waiting.bytes.capacity()).filter(|bytes| *bytes > KEPT_BYTES_MAX);
         let now = || self.serving.clock.micros();
         link.buffered
-            .set_outbox(&self.core.memory.ledger, bytes, now)
+            .set_outbox(&self.core.memory.ledger, bytes.unwrap_or(0), now)
+    }
+
+    /// Evicts the connections with the largest outboxes if those exceed their limit. Closing stuck
+    /// clients would not help: their memory returns only after the core's round.
+    pub(crate) fn evict_if_outboxes_full(&self) {
+        let memory = &self.core.memory;
+        let bytes_max = memory.outboxes_max();
+        if memory.outboxes() <= bytes_max {
+            return;
+        }
+
+        let mut links = Vec::from_iter(lock(&self.links).values().cloned());
+        links.sort_by_cached_key(|link| Reverse(link.buffered.outbox()));
+        for link in links {
+            if memory.outboxes() <= with_slack(bytes_max) {
+                break;
+            }
+            if link.buffered.outbox() > 0 {
+                self.restrict(&link, Restriction::Evicted);
+            }
+        }
     }
 
     /// Returns the memory of an outbox that has been drained.
     #[inline]
     pub(super) fn recount_outbox(&self, link: &ConnectionHandle) {
-        if link.buffered.has_outbox() {
+        if link.buffered.outbox() > 0 {
             link.outbox.inspect(|waiting| {
                 self.count_outbox(link, waiting);
             });
@@ -116,7 +127,7 @@ impl ClientPort {
     fn holders(&self) -> Vec<Holder> {
         let shared = self.core.memory.held().by_connection();
         let holder = |link: &Arc<ConnectionHandle>| {
-            let bytes = link.buffered.bytes() + shared.get(&link.conn).unwrap_or(&0);
+            let bytes = link.buffered.kept() + shared.get(&link.conn).unwrap_or(&0);
             (bytes > 0).then(|| Holder {
                 link: link.clone(),
                 bytes: bytes as u64,
@@ -144,14 +155,13 @@ impl ClientPort {
         let closing: u64 = evicted.iter().map(|holder| holder.bytes).sum();
         let mut evicted = Vec::from_iter(evicted.into_iter().map(|holder| holder.link));
 
-        let mut bytes = self.core.memory.buffers().saturating_sub(closing);
+        let mut bytes = self.core.memory.kept_buffers().saturating_sub(closing);
         let now = self.serving.clock.micros();
         if bytes <= bytes_max {
             return evicted;
         }
 
-        // Some slack, so that the next request does not repeat this scan.
-        let target = bytes_max / 8 * 7;
+        let target = with_slack(bytes_max);
         others.retain(may_evict);
 
         // In an overload, the writes of light clients wait in the queue too.
@@ -179,6 +189,11 @@ impl ClientPort {
             link.buffered.set_outbox(&self.core.memory.ledger, 0, || 0);
         });
     }
+}
+
+/// Where an eviction stops, so that the next request does not repeat its scan.
+fn with_slack(bytes_max: u64) -> u64 {
+    bytes_max / 8 * 7
 }
 
 /// The memory that these identities take beyond an idle connection's cost.

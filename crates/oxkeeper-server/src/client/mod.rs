@@ -31,6 +31,7 @@ pub mod throttle;
 
 pub(crate) use accounting::log_refused_read;
 pub use descriptor_budget::connections_under_limit;
+pub(crate) use gate::SMALL_OUTPUT_BYTES;
 pub(crate) use protocol::Identity;
 pub(crate) use restriction::is_watch_denied;
 

@@ -6,8 +6,8 @@
 
 use super::probe::Connections;
 use super::read_metrics::ReadMetrics;
-use crate::client::is_watch_denied;
 use crate::client::port::ClientPort;
+use crate::client::{SMALL_OUTPUT_BYTES, is_watch_denied};
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::restriction::Restriction;
@@ -74,14 +74,14 @@ impl Backlog {
     }
 
     fn set_bytes(&mut self, port: &ClientPort, bytes: usize) {
-        self.bytes = bytes;
-        if self
-            .link
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        let now = || port.serving.clock.micros();
+        self.link
             .buffered
-            .set_backlog(&port.core.memory.ledger, bytes, || {
-                port.serving.clock.micros()
-            })
-        {
+            .set_backlog(&port.core.memory.ledger, bytes, now);
+
+        // Not for every event, because each call scans the connections until the evicted ones close.
+        if bytes / SMALL_OUTPUT_BYTES > before / SMALL_OUTPUT_BYTES {
             port.evict_if_short();
         }
     }
@@ -360,7 +360,7 @@ fn fill(
     });
 
     if has_grown {
-        port.evict_if_short();
+        port.evict_if_outboxes_full();
     }
     if was_empty {
         dirty[link.thread].push(link.conn);

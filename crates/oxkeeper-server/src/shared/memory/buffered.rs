@@ -35,10 +35,12 @@ pub(crate) struct Buffered {
 impl Buffered {
     /// Without shared buffers, which `HeldBuffers` counts.
     pub(crate) fn bytes(&self) -> usize {
-        self.own.load(Relaxed)
-            + self.outbox.load(Relaxed)
-            + self.backlog.load(Relaxed)
-            + self.in_socket()
+        self.kept() + self.outbox()
+    }
+
+    /// The part of that which can outlast the connection's next turn.
+    pub(crate) fn kept(&self) -> usize {
+        self.own.load(Relaxed) + self.backlog.load(Relaxed) + self.in_socket()
     }
 
     pub(crate) fn in_socket(&self) -> usize {
@@ -71,14 +73,14 @@ impl Buffered {
         now.saturating_sub(self.since.load(Relaxed))
     }
 
-    pub(crate) fn has_outbox(&self) -> bool {
-        self.outbox.load(Relaxed) > 0
+    pub(crate) fn outbox(&self) -> usize {
+        self.outbox.load(Relaxed)
     }
 
     /// Returns whether it has grown.
     #[inline]
     pub(crate) fn set_own(&self, ledger: &Ledger, bytes: usize, now: impl FnOnce() -> u64) -> bool {
-        self.set(&self.own, ledger, bytes, now)
+        self.set(&self.own, Account::Buffers, ledger, bytes, now)
     }
 
     #[inline]
@@ -88,16 +90,11 @@ impl Buffered {
         bytes: usize,
         now: impl FnOnce() -> u64,
     ) -> bool {
-        self.set(&self.in_socket, ledger, bytes, now)
+        self.set(&self.in_socket, Account::Buffers, ledger, bytes, now)
     }
 
-    pub(crate) fn set_backlog(
-        &self,
-        ledger: &Ledger,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        self.set(&self.backlog, ledger, bytes, now)
+    pub(crate) fn set_backlog(&self, ledger: &Ledger, bytes: usize, now: impl FnOnce() -> u64) {
+        self.set(&self.backlog, Account::Buffers, ledger, bytes, now);
     }
 
     pub(crate) fn set_outbox(
@@ -106,7 +103,7 @@ impl Buffered {
         bytes: usize,
         now: impl FnOnce() -> u64,
     ) -> bool {
-        self.set(&self.outbox, ledger, bytes, now)
+        self.set(&self.outbox, Account::Outboxes, ledger, bytes, now)
     }
 
     /// Sets one part, and adjusts the server's total. Returns whether the part has grown.
@@ -114,6 +111,7 @@ impl Buffered {
     fn set(
         &self,
         part: &AtomicUsize,
+        account: Account,
         ledger: &Ledger,
         bytes: usize,
         now: impl FnOnce() -> u64,
@@ -124,7 +122,7 @@ impl Buffered {
                 self.since.store(now(), Relaxed);
             }
             part.store(bytes, Relaxed);
-            ledger.change(Account::Buffers, before, bytes);
+            ledger.change(account, before, bytes);
         }
         bytes > before
     }

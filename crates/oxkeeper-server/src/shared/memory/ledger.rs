@@ -41,7 +41,7 @@ impl Use {
         match self {
             Use::Data => &[Account::Tree, Account::Watches, Account::Connections],
             Use::Writes => &[Account::Writes, Account::PipelinedReads],
-            Use::Buffers => &[Account::Buffers],
+            Use::Buffers => &[Account::Buffers, Account::Outboxes],
             Use::Snapshots => &[Account::SavedNodes, Account::Synchronisation],
             Use::Caches => &[Account::Listings, Account::History, Account::LearnerQueues],
         }
@@ -61,6 +61,8 @@ pub(crate) enum Account {
     PipelinedReads,
     /// The clients' unprocessed input and unsent output.
     Buffers,
+    /// The core's output, until the connection's next turn.
+    Outboxes,
     /// Old versions of nodes, for snapshots and large reads in progress.
     SavedNodes,
     /// The tree and the transactions that synchronise a learner, on either side.

@@ -254,7 +254,31 @@ impl MemoryState {
 
     #[inline]
     pub(crate) fn buffers(&self) -> u64 {
+        self.ledger.used_by(Use::Buffers)
+    }
+
+    /// The buffers without the outboxes: what clients can keep by not reading or not sending.
+    #[inline]
+    pub(crate) fn kept_buffers(&self) -> u64 {
         self.ledger.balance(Account::Buffers)
+    }
+
+    pub(crate) fn outboxes(&self) -> u64 {
+        self.ledger.balance(Account::Outboxes)
+    }
+
+    /// One round of the core can fill the outboxes of clients that read at once, so they may take
+    /// the free memory. As they double, they leave up to half as much again with the allocator.
+    pub(crate) fn outboxes_max(&self) -> u64 {
+        let Some(limit) = self.limit() else {
+            return UNLIMITED_BUFFERS_BYTES;
+        };
+        let kept = self.kept_buffers();
+        let free = self.left_for(Use::Buffers, limit).saturating_sub(kept);
+
+        // Clients that do not read must not take all the room for the others' responses.
+        let min = self.room_min(limit);
+        (free / 3 * 2).max(min.saturating_sub(kept)).max(min / 2)
     }
 
     /// What the others leave to the tree. A member of an ensemble keeps room for half as many
@@ -486,10 +510,10 @@ impl MemoryState {
         for_requests.max(limit.bytes / 32)
     }
 
-    /// Whether the connections' buffers exceed their limit.
+    /// Whether the [kept](MemoryState::kept_buffers) buffers exceed their limit.
     #[inline]
     pub(crate) fn are_buffers_full(&self) -> bool {
-        self.buffers() > 0 && self.buffers() > self.buffers_max()
+        self.kept_buffers() > 0 && self.kept_buffers() > self.buffers_max()
     }
 
     /// Whether the connections' buffers exceed half of their limit.
