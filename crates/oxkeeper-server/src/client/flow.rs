@@ -130,12 +130,15 @@ impl Flow {
         self.credit.is_some()
     }
 
+    /// Returns whether there was credit, but too little for this read.
     #[inline]
-    pub(super) fn on_pipelined_read(&mut self, bytes: usize) {
-        if self.has_credit() {
-            self.has_spent_on_reads = true;
-            self.spend_credit(bytes);
+    pub(super) fn overdraws_credit(&mut self, read_bytes: usize) -> bool {
+        if !self.has_credit() {
+            return false;
         }
+
+        self.has_spent_on_reads = true;
+        !self.spend_credit(read_bytes)
     }
 
     pub(super) fn has_spent_on_reads(&self) -> bool {

@@ -87,8 +87,9 @@ impl Connection {
             (true, _) => 1,
         };
         let bytes = READ_BYTES + frame_bytes + response_bytes / divisor;
-        self.flow.on_pipelined_read(bytes);
-        if is_large {
+
+        // The gate has decided without knowing the size.
+        if self.flow.overdraws_credit(bytes) || is_large {
             self.pass_gate(port, Demand::PipelinedRead { is_large }, pass)?;
         }
 
