@@ -362,7 +362,7 @@ impl Replica {
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
             (Event::MemoryReserve(bytes), _) => service.space.set_memory_reserve(bytes),
             (Event::WritesRoom(bytes), _) => {
-                service.space.writes_room = bytes;
+                service.clients.writes_room = bytes;
                 service.writes.prep_mut().multi_parts_max = parts_within(bytes);
             }
             #[allow(deprecated)]

@@ -127,6 +127,8 @@ pub(crate) struct Clients {
     /// moves.
     keeps_connections: bool,
     suspension: Option<Suspension>,
+    /// See [`crate::Event::WritesRoom`].
+    pub writes_room: u64,
     sessions: Sessions,
     ids: SessionIds,
     passwords: SessionPasswords,
@@ -174,6 +176,7 @@ impl Clients {
             mode,
             keeps_connections: false,
             suspension: None,
+            writes_room: u64::MAX,
             sessions,
             ids: SessionIds::new(
                 now.wall,

@@ -15,7 +15,7 @@ use crate::interface::options::Options;
 use crate::interface::output::{CloseReason, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Flight, Origin};
 use crate::pipeline::reply::{send_failure, send_sync_reply};
-use crate::read::pipelined::{NotedWatch, PipelinedRead, ReadEffects, ServedRead};
+use crate::read::pipelined::{NotedWatch, PipelinedRead, ReadEffects, Response, ServedRead};
 use crate::state::State;
 use crate::watch::{WatchKind, WatchTable};
 use hashbrown::HashMap;
@@ -243,13 +243,19 @@ impl Clients {
         while *budget > 0
             && let Some(mut read) = self.reads.pop(conn, earlier as u64)
         {
-            // A view would not survive a truncation, and no client is being served that slices
-            // could help.
-            let work_max = std::mem::replace(&mut read.work_max, usize::MAX);
+            // It gets one slice, because a view would not survive a truncation.
+            let work_max = std::mem::replace(&mut read.work_max, self.suspended_bytes_max());
             let noted = NotedWatch::instead_of(step.watches);
             let (mut served, work) = read.serve(step.state, step.options, &noted, step.effects);
             served.read.work_max = work_max;
             *budget = budget.saturating_sub(work.max(READ_WORK));
+
+            let Response::Complete { frame, .. } = &mut served.response else {
+                self.sessions.disconnected(conn);
+                return step.out.close(conn, CloseReason::NotServing);
+            };
+            frame.shrink_to_fit();
+            self.count_deferred(frame.len());
 
             let deferred = DeferredRead {
                 served,

@@ -31,6 +31,9 @@ const TIMEOUT_DIVISOR: i64 = 4;
 /// A request may itself be what ends the link, as when it exceeds the leader's `jute.maxbuffer`.
 const REPLAYS_MAX: u8 = 3;
 
+/// The most that a suspension keeps, however much memory is free.
+const BYTES_MAX: u64 = 64 << 20;
+
 #[derive(Debug)]
 pub(super) struct Suspension {
     /// The last transaction that clients may have seen.
@@ -40,7 +43,7 @@ pub(super) struct Suspension {
     deadlines: BTreeSet<Deadline>,
     /// How many connections were closed at their deadline.
     timed_out: usize,
-    /// The size of the requests and transactions that are kept.
+    /// The size of the requests, transactions and responses that are kept.
     bytes: usize,
 }
 
@@ -169,9 +172,22 @@ impl Clients {
 
     /// Accounts for a transaction of this encoded size, which will be deferred.
     pub(crate) fn on_logged(&mut self, bytes: usize) {
+        self.count_deferred(bytes + size_of::<Deferred>());
+    }
+
+    pub(super) fn count_deferred(&mut self, bytes: usize) {
         if let Some(suspension) = &mut self.suspension {
-            suspension.bytes += bytes + size_of::<Deferred>();
+            suspension.bytes += bytes;
         }
+    }
+
+    pub(super) fn suspended_bytes_max(&self) -> usize {
+        self.writes_room.min(BYTES_MAX) as usize
+    }
+
+    #[inline]
+    pub(crate) fn suspends_too_much(&self) -> bool {
+        self.is_suspended() && self.suspended_bytes() > self.suspended_bytes_max()
     }
 
     pub(crate) fn suspended_bytes(&self) -> usize {

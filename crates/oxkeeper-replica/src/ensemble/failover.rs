@@ -39,9 +39,6 @@ pub(crate) fn hold_max(options: &Options) -> Millis {
 /// is.
 const NOTICE_TIME: Millis = Millis(300);
 
-/// The most bytes of requests and transactions that a hold keeps in memory.
-const HOLD_BYTES_MAX: usize = 64 << 20;
-
 /// The epoch and role in which a server serves.
 #[derive(Clone, Copy, Debug)]
 struct Position {
@@ -506,7 +503,7 @@ impl Failover {
             return Err(DisconnectReason::Timeout);
         }
 
-        if clients.suspended_bytes() > HOLD_BYTES_MAX {
+        if clients.suspends_too_much() {
             return Err(DisconnectReason::Overflow);
         }
         Ok(())

@@ -88,6 +88,11 @@ impl Ensemble {
         state: &State,
         watches: &mut WatchTable,
     ) {
+        // Each batch can defer megabytes of responses, and many batches can pass without a tick.
+        if service.clients.suspends_too_much() {
+            return self.disconnect(cx, service, DisconnectReason::Overflow);
+        }
+
         if !service.flight.has_due()
             && self
                 .failover

@@ -115,7 +115,7 @@ impl Service {
         of_session: impl FnOnce() -> usize,
     ) -> bool {
         // A transaction is held both decoded and encoded.
-        let room = self.space.writes_room / 2;
+        let room = self.clients.writes_room / 2;
         let in_flight = (self.flight.weights().txn + queued / 2) as u64;
 
         in_flight > room

@@ -63,8 +63,6 @@ pub(crate) struct Space {
     memory_reserve: Reserve,
     baseline: Baseline,
     memory_budget: Option<u64>,
-    /// The memory that the writes in flight may take.
-    pub writes_room: u64,
     is_memory_full: bool,
     is_above_ceiling: bool,
     /// The links that have the capability.
@@ -141,7 +139,6 @@ impl Space {
             memory_reserve: Reserve::new(DEFAULT_MEMORY_RESERVE),
             baseline: Baseline::Unset,
             memory_budget: None,
-            writes_room: u64::MAX,
             is_memory_full: false,
             is_above_ceiling: false,
             peers: BTreeMap::new(),

@@ -98,7 +98,7 @@ fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
         ),
         DisconnectReason::Overflow => (
             "overflow",
-            "the waiting requests and missed transactions exceed 64 MiB",
+            "the waiting requests, their responses and the missed transactions take too much memory",
         ),
         DisconnectReason::Snapshot => (
             "snapshot",
