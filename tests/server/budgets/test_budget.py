@@ -3,7 +3,6 @@
 import concurrent.futures
 import random
 import re
-import signal
 
 import pytest
 
@@ -344,23 +343,6 @@ def test_a_burst_of_events_beside_paused_watchers_stays_within_the_limit(scope):
 
     equal(writer.one(multi(*[put(busy, 0)] * 64)), 0)
     check_peak(server)
-
-
-def test_a_crowd_that_reads_after_each_write_keeps_its_connections(scope):
-    raise_file_limit()
-    server = Server(scope, LIMITED, "memoryLimitInMb=64", "forceSync=yes").start().ready()
-    clients = [Pipeline(server) for _ in range(2000)]
-    clients[0].pipeline([create("/small", 10), create("/value", 15_000), *(create(f"/{n}", 500_000) for n in range(55))])
-
-    for _ in range(3):
-        # So that their requests arrive together.
-        server.process.send_signal(signal.SIGSTOP)
-        for client in clients:
-            client.send([put("/small", 10), get("/value")])
-        server.process.send_signal(signal.SIGCONT)
-
-        equal({client.result() for client in clients for _ in range(2)}, {0})
-    check_peak(server, limit=64)
 
 
 def test_a_refused_multi_is_not_decoded_whole(scope):

@@ -20,6 +20,7 @@ use super::accounting::Recorder;
 use super::activity::Activity;
 use super::end::End;
 use super::flow::Flow;
+use super::gate::SMALL_OUTPUT_BYTES;
 use super::input::Input;
 use super::large_read::LargeRead;
 use super::output::Output;
@@ -383,10 +384,12 @@ impl Connection {
     /// Whether other connections go next. Each turn processes at least one request, whatever the
     /// limit.
     fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
-        let is_budget_spent = self.turn.work > 0
-            && self.turn.work + out.len() + self.output.sender.splices.bytes()
-                >= port.turn_work_max;
-        is_budget_spent || self.is_reading_in_slices()
+        let is_budget_spent =
+            self.turn.work + out.len() + self.output.sender.splices.bytes() >= port.turn_work_max;
+        // The gate sees unsent output only in the next turn.
+        let must_send = out.len() > SMALL_OUTPUT_BYTES && port.core.memory.are_buffers_half_full();
+
+        self.turn.work > 0 && (is_budget_spent || must_send) || self.is_reading_in_slices()
     }
 
     fn on_write_error(&self, error: &io::Error) -> Turn {

@@ -130,9 +130,9 @@ impl Flow {
         self.credit.is_some()
     }
 
-    /// Returns whether there was credit, but too little for this read.
+    /// Returns true if there was credit, but too little for this read.
     #[inline]
-    pub(super) fn overdraws_credit(&mut self, read_bytes: usize) -> bool {
+    pub(super) fn spend_on_read(&mut self, read_bytes: usize) -> bool {
         if !self.has_credit() {
             return false;
         }

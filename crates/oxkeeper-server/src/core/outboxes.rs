@@ -35,13 +35,13 @@ enum Output {
 }
 
 impl Output {
-    /// Its private memory, once it is complete.
+    /// Its memory so far.
     fn bytes(&self) -> usize {
         match self {
             Output::Frame { bytes, .. } => bytes.capacity(),
             Output::Read(served) => match &served.response {
                 Response::Complete { frame, .. } => frame.capacity(),
-                Response::Sliced { .. } => 0,
+                Response::Sliced { read, .. } => read.bytes(),
             },
         }
     }
@@ -53,7 +53,7 @@ impl Output {
 
 struct Backlog {
     link: Arc<ConnectionHandle>,
-    /// The sum of [`Output::bytes`] after the first output.
+    /// The sum of [`Output::bytes`].
     bytes: usize,
     /// The first is a sliced read.
     outputs: VecDeque<Output>,
@@ -251,6 +251,7 @@ impl Outboxes {
             return backlog.set_bytes(&self.port, 0);
         };
 
+        let later_bytes = backlog.bytes - backlog.outputs[0].bytes();
         let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
             unreachable!("a backlog begins with a read")
         };
@@ -267,7 +268,7 @@ impl Outboxes {
             });
 
         match slice {
-            Slice::More => {}
+            Slice::More => backlog.set_bytes(&self.port, later_bytes + backlog.outputs[0].bytes()),
             Slice::Done(done, _) if is_watch_denied(done) => {
                 self.port.restrict(link, Restriction::WatchDenied);
                 return backlog.set_bytes(&self.port, 0);
@@ -286,6 +287,7 @@ impl Outboxes {
                     splices,
                 };
                 backlog.views.pop_front();
+                backlog.bytes = later_bytes + backlog.outputs[0].bytes();
                 self.flush(link, &mut backlog, dirty);
             }
             Slice::ViewLost => {
@@ -321,7 +323,7 @@ impl Outboxes {
             }
         }
 
-        let flushed: usize = backlog.outputs.range(1..count).map(Output::bytes).sum();
+        let flushed: usize = backlog.outputs.range(..count).map(Output::bytes).sum();
         backlog.set_bytes(&self.port, backlog.bytes - flushed);
 
         // They must leave the backlog even if the outbox has been discarded, in which case the

@@ -12,7 +12,7 @@ use crate::client::protocol::Request;
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::InCore;
-use crate::shared::memory::{Account, WRITE_COPIES};
+use crate::shared::memory::{Account, MemoryState, WRITE_COPIES};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::client::{MultiOp, read_multi_op};
 use oxkeeper_proto::jute::Reader;
@@ -27,6 +27,17 @@ const READ_BYTES: usize = 256;
 /// A large value is shared with the tree, and takes memory only if it is replaced before it is
 /// sent. Even then, a bulk pipeline's values fit in the buffers.
 const SHARED_VALUE_DIVISOR: usize = 8;
+
+/// How many reads fill the window, however large they are.
+const HUGE_READS_MAX: usize = 4;
+
+/// Whether the core can build that many, each with a copy. Only an I/O thread can wait for room. A
+/// response of unknown size is hardly larger than the tree.
+#[cold]
+fn has_room_for_huge_reads(memory: &MemoryState, expected: usize) -> bool {
+    let bytes = expected.min(memory.used() as usize);
+    memory.have_buffers_room_for(2 * HUGE_READS_MAX * bytes)
+}
 
 /// Counts the getData parts of a multiRead, up to the first part that ZooKeeper does not know.
 fn values_requested(body: &[u8]) -> usize {
@@ -79,7 +90,12 @@ impl Connection {
         let is_large = expected > SMALL_OUTPUT_BYTES;
 
         // One huge read must not fill the window of all other connections.
-        let response_bytes = expected.min(port.core.memory.window() / 4);
+        let memory = &port.core.memory;
+        let response_bytes = expected.min(memory.window() / HUGE_READS_MAX);
+        if response_bytes < expected && !has_room_for_huge_reads(memory, expected) {
+            return Err(Wait::Order.into());
+        }
+
         // The window allows for several copies of a write, and a small response is held once.
         let divisor = match (is_large, op) {
             (false, _) => WRITE_COPIES,
@@ -89,7 +105,8 @@ impl Connection {
         let bytes = READ_BYTES + frame_bytes + response_bytes / divisor;
 
         // The gate has decided without knowing the size.
-        if self.flow.overdraws_credit(bytes) || is_large {
+        let is_overdrawn = self.flow.spend_on_read(bytes);
+        if is_large || is_overdrawn {
             self.pass_gate(port, Demand::PipelinedRead { is_large }, pass)?;
         }
 
@@ -110,10 +127,9 @@ impl Connection {
         self.submitted(port, in_core, bytes);
 
         let sender = &mut self.output.sender;
-        let ledger = &port.core.memory.ledger;
         sender
             .reads
-            .get_or_insert_with(|| ledger.open(Account::PipelinedReads));
+            .get_or_insert_with(|| memory.ledger.open(Account::PipelinedReads));
         sender.count_reads();
 
         scratch.submitted.push(Event::Read(Box::new(read)).into());
@@ -124,9 +140,11 @@ impl Connection {
         let estimate = read
             .estimate(&port.serving.handover.read(), &port.serving.options)
             .unwrap_or(usize::MAX);
-        if read.submitted.op != OpCode::MultiRead {
-            return estimate;
-        }
+        let values = match read.submitted.op {
+            OpCode::GetData => 1,
+            OpCode::MultiRead => values_requested(&read.submitted.body),
+            _ => return estimate,
+        };
 
         // The writes in flight may create or enlarge each node. Larger values are shared.
         let value_bytes = self
@@ -135,6 +153,6 @@ impl Connection {
             .order
             .write_bytes_max()
             .min(SMALL_OUTPUT_BYTES);
-        estimate.max(value_bytes * values_requested(&read.submitted.body))
+        estimate.max(value_bytes * values)
     }
 }

@@ -1,0 +1,109 @@
+"""The responses to pipelined reads stay within the memory limit, and clients that read them keep their connections."""
+
+import signal
+
+import pytest
+
+from harness import wire
+from harness.checks import equal, wait
+from harness.cluster import Cluster
+from harness.ports import raise_file_limit
+
+from .load import Pipeline, create, get, ignoring_close, in_parallel, put
+
+# The largest values whose responses are copies.
+VALUE = 15_000
+
+
+def start(scope, limit_mib):
+    raise_file_limit()
+    [server] = Cluster(scope).configure("o", "maxSessionTimeout=600000", memory_limit_mib=limit_mib).start()
+    Pipeline(server).pipeline([create("/small", 10), create("/value", VALUE)])
+    return server
+
+
+def connect(server, count):
+    return [Pipeline(server, timeout_ms=600_000) for _ in range(count)]
+
+
+def send_together(server, clients, requests_of):
+    server.process.send_signal(signal.SIGSTOP)
+    for n, client in enumerate(clients):
+        client.send(requests_of(n))
+    server.process.send_signal(signal.SIGCONT)
+
+
+def results(clients, count):
+    """The distinct results of all clients, which read at the same time."""
+    return set().union(*in_parallel(lambda client: {client.result() for _ in range(count)}, clients))
+
+
+def test_a_crowd_that_reads_after_each_write_keeps_its_connections(scope):
+    server = start(scope, 64)
+    clients = connect(server, 2000)
+    clients[0].pipeline(create(f"/{n}", 500_000) for n in range(55))
+
+    for _ in range(3):
+        send_together(server, clients, lambda _: [put("/small", 10), get("/value")])
+        equal({client.result() for client in clients for _ in range(2)}, {0})
+    assert server.peak_mib() < 64
+
+
+def test_a_crowd_that_reloads_its_caches_keeps_its_connections(scope):
+    server = start(scope, 256)
+    clients = connect(server, 400)
+
+    send_together(server, clients, lambda _: [get("/value")] * 20)
+    equal(results(clients, 20), {0})
+
+
+def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
+    server = start(scope, 256)
+    clients = connect(server, 40)
+    clients[0].pipeline(create(f"/{n}") for n in range(len(clients)))
+
+    send_together(server, clients, lambda n: [put(f"/{n}", VALUE), *[get(f"/{n}")] * 900])
+    equal(results(clients, 901), {0})
+    assert server.peak_mib() < 256
+
+
+def test_huge_reads_after_a_write_stay_within_the_limit(scope):
+    server = start(scope, 128)
+    clients = connect(server, 8)
+    paths = [f"/{n}" for n in range(3000)]
+    clients[0].pipeline(create(path, 10_000) for path in paths)
+
+    def is_served(client):
+        with ignoring_close():
+            return [client.result(), client.result()] == [0, 0]
+
+    send_together(server, clients, lambda _: [put("/small", 10), wire.multi(wire.MULTI_READ, map(get, paths))])
+    assert any(in_parallel(is_served, clients))
+    assert server.peak_mib() < 128
+
+
+@pytest.mark.needs("cc")
+def test_responses_that_wait_for_a_new_leader_stay_within_the_limit(scope):
+    cluster = Cluster(scope).configure("ooo", "syncLimit=600", "maxSessionTimeout=600000", sync_delay=0, memory_limit_mib=256)
+    follower, other, leader = cluster.start()
+    publisher, *readers = connect(follower, 21)
+    publisher.pipeline([create("/small"), create("/value")])
+
+    def is_logged(marker):
+        return any(marker in log.read_bytes() for log in follower.data.glob("version-2/log.*"))
+
+    # Nothing is committed, so the follower expects an empty value.
+    other.process.send_signal(signal.SIGSTOP)
+    leader.set_sync_delay(600)
+    publisher.send([wire.set_data("/value", b"published".ljust(VALUE))])
+    wait("the value's proposal", lambda: is_logged(b"published"))
+    for n, reader in enumerate(readers):
+        reader.send([put("/small", 0), *[get("/value")] * 900, create(f"/after-{n:02}")])
+    wait("the readers' proposals", lambda: all(is_logged(b"/after-%02d" % n) for n in range(len(readers))))
+
+    leader.process.kill()
+    other.process.send_signal(signal.SIGCONT)
+    wait("a new leader", lambda: follower.leads() or other.leads())
+    follower.wait()
+    equal(Pipeline(follower).one(get("/small")), 0)
+    assert follower.peak_mib() < 256
