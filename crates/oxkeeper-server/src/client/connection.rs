@@ -277,6 +277,9 @@ impl Connection {
         }
 
         if self.is_reading_in_slices() {
+            if !self.admit_slice(port, scratch) {
+                return Turn::Open;
+            }
             return self
                 .advance_large_read(port, &mut scratch.large_reads)
                 .unwrap_or_else(|end| {

@@ -4,7 +4,10 @@
 //! precedes the events of all later changes. Each I/O thread runs one such read at a time, which
 //! bounds the views that writes must preserve.
 
+use crate::shared::memory::MemoryState;
 use crate::shared::views::ViewGuard;
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use oxkeeper_replica::read::SlicedRead;
 use oxkeeper_types::ConnId;
 use std::collections::VecDeque;
@@ -23,11 +26,36 @@ pub(super) struct Running {
     pub _view: ViewGuard,
     /// When the request arrived and when the read began, in microseconds.
     pub times: (u64, u64),
+    pub precedence: Option<Precedence>,
+}
+
+/// Only the read that holds this may grow beyond an eighth of the buffers. Those of several threads
+/// would otherwise fill them before any could be sent.
+pub(super) struct Precedence(Arc<AtomicBool>);
+
+impl Drop for Precedence {
+    fn drop(&mut self) {
+        self.0.store(false, Relaxed);
+    }
 }
 
 impl Running {
     pub(crate) fn bytes(&self) -> usize {
         self.read.bytes()
+    }
+
+    /// Returns whether it may grow. It gets [`Precedence`] once the other buffers leave half free.
+    pub(super) fn claim_room(&mut self, memory: &MemoryState, is_taken: &Arc<AtomicBool>) -> bool {
+        let bytes = self.bytes() as u64;
+        if self.precedence.is_some() || bytes <= memory.buffers_max() / 8 {
+            return true;
+        }
+
+        let others = memory.buffers().saturating_sub(bytes);
+        if others <= memory.buffers_half() && !is_taken.swap(true, Relaxed) {
+            self.precedence = Some(Precedence(is_taken.clone()));
+        }
+        self.precedence.is_some()
     }
 }
 

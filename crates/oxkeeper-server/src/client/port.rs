@@ -120,6 +120,8 @@ pub struct ClientPort {
     pub(crate) turn_work_max: usize,
     /// Whether the core takes pipelined reads.
     pub(crate) pipelines_reads: AtomicBool,
+    /// See [`super::large_read::Precedence`].
+    pub(super) is_precedence_taken: Arc<AtomicBool>,
     /// The admin thread's queue.
     pub admin: Sender<Command>,
     /// Every open connection, for `cons`.
@@ -161,6 +163,7 @@ impl ClientPort {
             views: Views::default(),
             turn_work_max: SLICE_BYTES,
             pipelines_reads: AtomicBool::new(false),
+            is_precedence_taken: Arc::default(),
             admission: Mutex::default(),
             sasl: None,
             sasl_workers: Workers::default(),

@@ -239,6 +239,7 @@ impl Outboxes {
         namespaces: &mut Namespaces,
         dirty: &mut Dirty,
     ) {
+        self.discard_closed(links);
         let Some(conn) = self.turns.pop_front() else {
             return;
         };
@@ -246,10 +247,7 @@ impl Outboxes {
             .backlogs
             .remove(&conn)
             .expect("each turn has a backlog");
-        let Some(link) = links.get(&conn).filter(|link| !link.restriction.closes()) else {
-            links.remove(&conn);
-            return backlog.set_bytes(&self.port, 0);
-        };
+        let link = &backlog.link.clone();
 
         let later_bytes = backlog.bytes - backlog.outputs[0].bytes();
         let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
@@ -301,8 +299,27 @@ impl Outboxes {
 
         if !backlog.outputs.is_empty() {
             self.backlogs.insert(conn, backlog);
-            self.turns.push_back(conn);
+            // Reads that take turns all grow before the first can be sent.
+            if self.port.core.memory.are_buffers_half_full() {
+                self.turns.push_front(conn);
+            } else {
+                self.turns.push_back(conn);
+            }
         }
+    }
+
+    fn discard_closed(&mut self, links: &mut Connections) {
+        self.turns.retain(|conn| {
+            let is_open = links
+                .get(conn)
+                .is_some_and(|link| !link.restriction.closes());
+            if !is_open {
+                links.remove(conn);
+                let mut backlog = self.backlogs.remove(conn).expect("each turn has a backlog");
+                backlog.set_bytes(&self.port, 0);
+            }
+            is_open
+        });
     }
 
     /// Delivers everything before the next sliced read. That takes one step, because the I/O thread

@@ -4,7 +4,7 @@ use super::waits::Pass;
 use super::{Connection, Turn};
 use crate::client::accounting::Tally;
 use crate::client::end::{End, Stop};
-use crate::client::gate::Demand;
+use crate::client::gate::{Demand, wait_max};
 use crate::client::large_read::{LargeRead, LargeReads, Running};
 use crate::client::port::ClientPort;
 use crate::client::protocol::Request;
@@ -12,6 +12,7 @@ use crate::client::restriction::{deny_watch, is_watch_denied};
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::server_state::LockedWatches;
+use crate::util::clock::to_millis;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::internal::Splices;
@@ -228,8 +229,29 @@ impl Connection {
             read,
             _view: port.views.pin(&state.tree),
             times,
+            precedence: None,
         }));
         Ok(())
+    }
+
+    /// Whether the read may grow by another slice. If not, it waits like a new large read.
+    pub(super) fn admit_slice(&mut self, port: &ClientPort, scratch: &mut Buffers) -> bool {
+        let LargeRead::Running(running) = &mut self.reads.large_read else {
+            unreachable!("no large read is running")
+        };
+        let now = to_millis(port.serving.clock.micros());
+        let is_overdue = now - to_millis(running.times.0) >= wait_max(self.link.timeout());
+
+        // An urgent notice closes the connection, but only after the read.
+        let may_grow = running.claim_room(&port.core.memory, &port.is_precedence_taken)
+            || is_overdue
+            || self.link.outbox.is_urgent();
+        if may_grow {
+            self.flow.end_wait();
+        } else {
+            self.wait(port, scratch, Wait::Buffers, self.begin_pass(port, now, 0));
+        }
+        may_grow
     }
 
     /// Runs one slice, and queues the response after the last.
