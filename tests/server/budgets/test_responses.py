@@ -9,15 +9,16 @@ from harness.checks import equal, wait
 from harness.cluster import Cluster
 from harness.ports import raise_file_limit
 
-from .load import Pipeline, create, get, ignoring_close, in_parallel, put
+from .load import Pipeline, create, get, in_parallel, multi, put
 
 # The largest values whose responses are copies.
 VALUE = 15_000
 
 
-def start(scope, limit_mib):
+def start(scope, limit_mib, **options):
     raise_file_limit()
-    [server] = Cluster(scope).configure("o", "maxSessionTimeout=600000", memory_limit_mib=limit_mib).start()
+    settings = "maxSessionTimeout=600000", "nio.numSelectorThreads=2"
+    [server] = Cluster(scope).configure("o", *settings, memory_limit_mib=limit_mib, **options).start()
     Pipeline(server).pipeline([create("/small", 10), create("/value", VALUE)])
     return server
 
@@ -67,18 +68,36 @@ def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
     assert server.peak_mib() < 256
 
 
-def test_huge_reads_after_a_write_stay_within_the_limit(scope):
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize("is_multi", [False, True], ids=["get_data", "multi_read"])
+def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi):
+    server = start(scope, 128, sync_delay=0)
+    publisher, *clients = connect(server, 201)
+    paths = [f"/{n}" for n in range(60)]
+    publisher.pipeline(map(create, paths))
+    reads = [wire.multi(wire.MULTI_READ, map(get, paths))] if is_multi else [*map(get, paths)]
+
+    # The reads arrive while the values are still empty.
+    server.set_sync_delay(1)
+    publisher.send([multi(*(put(path, VALUE) for path in paths))])
+    wait("the publication to arrive", lambda: server.mntr("outstanding_requests"))
+    for client in clients:
+        client.send([put("/small", 10), *reads])
+
+    equal(results(clients, 1 + len(reads)), {0})
+    assert server.peak_mib() < 128
+
+
+@pytest.mark.parametrize("writes", [0, 1])
+def test_huge_reads_take_turns_within_the_limit(scope, writes):
     server = start(scope, 128)
     clients = connect(server, 8)
-    paths = [f"/{n}" for n in range(3000)]
+    paths = [f"/{n}" for n in range(2000)]
     clients[0].pipeline(create(path, 10_000) for path in paths)
 
-    def is_served(client):
-        with ignoring_close():
-            return [client.result(), client.result()] == [0, 0]
-
-    send_together(server, clients, lambda _: [put("/small", 10), wire.multi(wire.MULTI_READ, map(get, paths))])
-    assert any(in_parallel(is_served, clients))
+    requests = [put("/small", 10)] * writes + [wire.multi(wire.MULTI_READ, map(get, paths))]
+    send_together(server, clients, lambda _: requests)
+    equal(results(clients, len(requests)), {0})
     assert server.peak_mib() < 128
 
 
@@ -86,19 +105,19 @@ def test_huge_reads_after_a_write_stay_within_the_limit(scope):
 def test_responses_that_wait_for_a_new_leader_stay_within_the_limit(scope):
     cluster = Cluster(scope).configure("ooo", "syncLimit=600", "maxSessionTimeout=600000", sync_delay=0, memory_limit_mib=256)
     follower, other, leader = cluster.start()
-    publisher, *readers = connect(follower, 21)
-    publisher.pipeline([create("/small"), create("/value")])
+    publisher, *readers = connect(follower, 6)
+    publisher.pipeline([create("/small"), create("/parent")])
 
     def is_logged(marker):
         return any(marker in log.read_bytes() for log in follower.data.glob("version-2/log.*"))
 
-    # Nothing is committed, so the follower expects an empty value.
+    # Nothing is committed, so the follower expects an empty listing.
     other.process.send_signal(signal.SIGSTOP)
     leader.set_sync_delay(600)
-    publisher.send([wire.set_data("/value", b"published".ljust(VALUE))])
-    wait("the value's proposal", lambda: is_logged(b"published"))
+    publisher.send([multi(*(create(f"/parent/published{n:06000}") for n in range(20)))])
+    wait("the children's proposal", lambda: is_logged(b"published"))
     for n, reader in enumerate(readers):
-        reader.send([put("/small", 0), *[get("/value")] * 900, create(f"/after-{n:02}")])
+        reader.send([put("/small", 0), *[wire.get_children("/parent")] * 500, create(f"/after-{n:02}")])
     wait("the readers' proposals", lambda: all(is_logged(b"/after-%02d" % n) for n in range(len(readers))))
 
     leader.process.kill()

@@ -10,6 +10,7 @@ use crate::keeper::KeeperRead;
 use crate::observability::namespaces::Namespaces;
 use crate::state::{Caller, State, WatchAccess};
 use crate::watch::{WatchKind, WatchTable};
+use oxkeeper_proto::client::{MultiOp, read_multi_op};
 use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_tree::ViewId;
@@ -18,6 +19,9 @@ use std::cell::Cell;
 
 /// Holds a stat and a small value without growing.
 const FRAME_BYTES_TYPICAL: usize = 256;
+
+/// A header, a length and a stat in the response to a multiRead.
+const PART_BYTES: usize = 81;
 
 /// Any read but setWatches. It must reach the replica before the connection's next write or sync,
 /// and be served before its closeSession is submitted.
@@ -136,11 +140,10 @@ impl PipelinedRead {
     /// could tell.
     pub fn estimate(&self, state: &State, options: &Options) -> Option<usize> {
         let ReadRequest { op, body, .. } = self.request();
-        let node = || {
-            state
-                .tree
-                .current_view()
-                .node(&Reader::unbounded(body).required_string().ok()?)
+        let mut reader = Reader::unbounded(body);
+        let mut of_path = |bytes: fn(&State, &str) -> usize| {
+            let path = reader.required_string();
+            Some(path.map_or(0, |path| bytes(state, &path)))
         };
 
         match (op, self.keeper) {
@@ -152,20 +155,16 @@ impl PipelinedRead {
                 | OpCode::RemoveWatches,
                 _,
             ) => Some(0),
-            (OpCode::GetData, _) => {
-                Some(node().and_then(|node| node.data()).map_or(0, <[u8]>::len))
-            }
-            (OpCode::GetChildren | OpCode::GetChildren2, None) => {
-                let view = state.tree.current_view();
-                let Some(mut children) = node().map(|node| node.children()) else {
-                    return Some(0);
-                };
-                // Assume that all names are as long as the first.
-                let count = children.remaining();
-                Some(
-                    view.next(&mut children)
-                        .map_or(0, |first| count * (size_of::<i32>() + first.name().len())),
-                )
+            (OpCode::GetData, _) => of_path(value_bytes),
+            (OpCode::GetChildren | OpCode::GetChildren2, None) => of_path(listing_bytes),
+            (OpCode::MultiRead, None) => {
+                let parts = std::iter::from_fn(|| read_multi_op(&mut reader).ok().flatten());
+                let sizes = parts.map(|part| match part {
+                    MultiOp::GetData(get) => value_bytes(state, &get.path),
+                    MultiOp::GetChildren(list) => listing_bytes(state, &list.path),
+                    _ => 0,
+                });
+                Some(sizes.map(|bytes| PART_BYTES + bytes).sum())
             }
             _ => {
                 let trial = self.try_serve(
@@ -250,6 +249,23 @@ impl PipelinedRead {
         });
         Box::new(read)
     }
+}
+
+fn value_bytes(state: &State, path: &str) -> usize {
+    let node = state.tree.current_view().node(path);
+    node.and_then(|node| node.data()).map_or(0, <[u8]>::len)
+}
+
+/// Assumes that all names are as long as the first.
+fn listing_bytes(state: &State, path: &str) -> usize {
+    let view = state.tree.current_view();
+    let Some(mut children) = view.node(path).map(|node| node.children()) else {
+        return 0;
+    };
+
+    let count = children.remaining();
+    view.next(&mut children)
+        .map_or(0, |first| count * (size_of::<i32>() + first.name().len()))
 }
 
 impl ServedRead {

@@ -14,7 +14,7 @@ use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::InCore;
 use crate::shared::memory::{Account, MemoryState, WRITE_COPIES};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
-use oxkeeper_proto::client::{MultiOp, read_multi_op};
+use oxkeeper_proto::client::read_multi_op;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::internal::PipelinedRead;
 use oxkeeper_replica::read::ReadRequest;
@@ -39,13 +39,24 @@ fn has_room_for_huge_reads(memory: &MemoryState, expected: usize) -> bool {
     memory.have_buffers_room_for(2 * HUGE_READS_MAX * bytes)
 }
 
-/// Counts the getData parts of a multiRead, up to the first part that ZooKeeper does not know.
-fn values_requested(body: &[u8]) -> usize {
-    let mut reader = Reader::unbounded(body);
-    let parts = std::iter::from_fn(|| read_multi_op(&mut reader).ok().flatten());
-    parts
-        .filter(|part| matches!(part, MultiOp::GetData(_)))
-        .count()
+/// Any client's write in flight may enlarge a value or a listing, and only large ones are shared. At
+/// this weight, a window of copies fits into half of the buffers.
+fn node_weight(memory: &MemoryState) -> usize {
+    let copies_max = memory.buffers_half() as usize / SMALL_OUTPUT_BYTES;
+    memory.window() / copies_max.max(1)
+}
+
+/// How many values and listings a read requests. A multiRead ends at a part that ZooKeeper does not
+/// know.
+fn nodes_requested(op: OpCode, body: &[u8]) -> usize {
+    match op {
+        OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => 1,
+        OpCode::MultiRead => {
+            let mut reader = Reader::unbounded(body);
+            std::iter::from_fn(|| read_multi_op(&mut reader).ok().flatten()).count()
+        }
+        _ => 0,
+    }
 }
 
 impl Connection {
@@ -86,12 +97,15 @@ impl Connection {
                 .unwrap_or_else(|| port.serving.clock.micros()),
         };
 
-        let expected = self.expected_response_bytes(port, &read);
+        let expected = read
+            .estimate(&port.serving.handover.read(), &port.serving.options)
+            .unwrap_or(usize::MAX);
         let is_large = expected > SMALL_OUTPUT_BYTES;
 
         // One huge read must not fill the window of all other connections.
         let memory = &port.core.memory;
-        let response_bytes = expected.min(memory.window() / HUGE_READS_MAX);
+        let bytes_max = memory.window() / HUGE_READS_MAX;
+        let response_bytes = expected.min(bytes_max);
         if response_bytes < expected && !has_room_for_huge_reads(memory, expected) {
             return Err(Wait::Order.into());
         }
@@ -124,7 +138,8 @@ impl Connection {
             since: pass.now,
             large_bytes: 0,
         };
-        self.submitted(port, in_core, bytes);
+        let if_enlarged = nodes_requested(op, body) * node_weight(memory);
+        self.submitted(port, in_core, bytes.max(if_enlarged.min(bytes_max)));
 
         let sender = &mut self.output.sender;
         sender
@@ -134,25 +149,5 @@ impl Connection {
 
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         Ok(())
-    }
-
-    fn expected_response_bytes(&self, port: &ClientPort, read: &PipelinedRead) -> usize {
-        let estimate = read
-            .estimate(&port.serving.handover.read(), &port.serving.options)
-            .unwrap_or(usize::MAX);
-        let values = match read.submitted.op {
-            OpCode::GetData => 1,
-            OpCode::MultiRead => values_requested(&read.submitted.body),
-            _ => return estimate,
-        };
-
-        // The writes in flight may create or enlarge each node. Larger values are shared.
-        let value_bytes = self
-            .output
-            .sender
-            .order
-            .write_bytes_max()
-            .min(SMALL_OUTPUT_BYTES);
-        estimate.max(value_bytes * values)
     }
 }
