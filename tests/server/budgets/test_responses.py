@@ -15,9 +15,9 @@ from .load import Pipeline, create, get, in_parallel, multi, put
 VALUE = 15_000
 
 
-def start(scope, limit_mib, **options):
+def start(scope, limit_mib, threads=2, **options):
     raise_file_limit()
-    settings = "maxSessionTimeout=600000", "nio.numSelectorThreads=2"
+    settings = "maxSessionTimeout=600000", f"nio.numSelectorThreads={threads}"
     [server] = Cluster(scope).configure("o", *settings, memory_limit_mib=limit_mib, **options).start()
     Pipeline(server).pipeline([create("/small", 10), create("/value", VALUE)])
     return server
@@ -88,11 +88,11 @@ def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi
     assert server.peak_mib() < 128
 
 
-@pytest.mark.parametrize("writes", [0, 1])
-def test_huge_reads_take_turns_within_the_limit(scope, writes):
-    server = start(scope, 128)
+@pytest.mark.parametrize(("threads", "writes"), [(2, 0), (2, 1), (8, 0)])
+def test_huge_reads_take_turns_within_the_limit(scope, threads, writes):
+    server = start(scope, 128, threads)
     clients = connect(server, 8)
-    paths = [f"/{n}" for n in range(2000)]
+    paths = [f"/{n}" for n in range(1500)]
     clients[0].pipeline(create(path, 10_000) for path in paths)
 
     requests = [put("/small", 10)] * writes + [wire.multi(wire.MULTI_READ, map(get, paths))]

@@ -4,13 +4,16 @@
 //! precedes the events of all later changes. Each I/O thread runs one such read at a time, which
 //! bounds the views that writes must preserve.
 
-use crate::shared::memory::MemoryState;
+use super::port::ClientPort;
 use crate::shared::views::ViewGuard;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use oxkeeper_replica::read::SlicedRead;
-use oxkeeper_types::ConnId;
+use oxkeeper_types::{ConnId, Millis};
 use std::collections::VecDeque;
+
+/// A paused read holds up its thread's other large reads, whose sessions may be short.
+const PAUSE_MAX: Millis = Millis(500);
 
 #[derive(Default)]
 pub(super) enum LargeRead {
@@ -29,8 +32,8 @@ pub(super) struct Running {
     pub precedence: Option<Precedence>,
 }
 
-/// Only the read that holds this may grow beyond an eighth of the buffers. Those of several threads
-/// would otherwise fill them before any could be sent.
+/// Only the read that holds this may outgrow its thread's part of a quarter of the buffers. Those of
+/// several threads would otherwise fill the buffers before any could be sent.
 pub(super) struct Precedence(Arc<AtomicBool>);
 
 impl Drop for Precedence {
@@ -44,15 +47,19 @@ impl Running {
         self.read.bytes()
     }
 
-    /// Returns whether it may grow. It gets [`Precedence`] once the other buffers leave half free.
-    pub(super) fn claim_room(&mut self, memory: &MemoryState, is_taken: &Arc<AtomicBool>) -> bool {
+    /// Returns whether it may grow. It gets [`Precedence`] once the other buffers leave half free, or
+    /// else after a short pause.
+    pub(super) fn claim_room(&mut self, port: &ClientPort, paused: Millis) -> bool {
+        let memory = &port.core.memory;
         let bytes = self.bytes() as u64;
-        if self.precedence.is_some() || bytes <= memory.buffers_max() / 8 {
+        let share = memory.buffers_max() / 4 / port.io.len().max(1) as u64;
+        if self.precedence.is_some() || bytes <= share {
             return true;
         }
 
-        let others = memory.buffers().saturating_sub(bytes);
-        if others <= memory.buffers_half() && !is_taken.swap(true, Relaxed) {
+        let has_room = memory.buffers().saturating_sub(bytes) <= memory.buffers_half();
+        let is_taken = &port.is_precedence_taken;
+        if (has_room || paused >= PAUSE_MAX) && !is_taken.swap(true, Relaxed) {
             self.precedence = Some(Precedence(is_taken.clone()));
         }
         self.precedence.is_some()

@@ -265,6 +265,10 @@ impl Outboxes {
                 read.advance_shared(&serving.handover.read(), context)
             });
 
+        // Reads that take turns all grow before the first can be sent.
+        let keeps_turn =
+            matches!(slice, Slice::More) && self.port.core.memory.are_buffers_half_full();
+
         match slice {
             Slice::More => backlog.set_bytes(&self.port, later_bytes + backlog.outputs[0].bytes()),
             Slice::Done(done, _) if is_watch_denied(done) => {
@@ -299,8 +303,7 @@ impl Outboxes {
 
         if !backlog.outputs.is_empty() {
             self.backlogs.insert(conn, backlog);
-            // Reads that take turns all grow before the first can be sent.
-            if self.port.core.memory.are_buffers_half_full() {
+            if keeps_turn {
                 self.turns.push_front(conn);
             } else {
                 self.turns.push_back(conn);

@@ -40,10 +40,14 @@ fn has_room_for_huge_reads(memory: &MemoryState, expected: usize) -> bool {
 }
 
 /// Any client's write in flight may enlarge a value or a listing, and only large ones are shared. At
-/// this weight, a window of copies fits into half of the buffers.
-fn node_weight(memory: &MemoryState) -> usize {
+/// this weight, a window of such responses fits into half of the buffers.
+fn weight_if_enlarged(memory: &MemoryState, nodes: usize) -> usize {
+    // Another member's write may not have arrived yet.
+    let written = memory.ledger.balance(Account::Writes) as usize;
+    let enlarged = nodes.min(1 + written / SMALL_OUTPUT_BYTES);
+
     let copies_max = memory.buffers_half() as usize / SMALL_OUTPUT_BYTES;
-    memory.window() / copies_max.max(1)
+    enlarged * (memory.window() / copies_max.max(1))
 }
 
 /// How many values and listings a read requests. A multiRead ends at a part that ZooKeeper does not
@@ -138,7 +142,7 @@ impl Connection {
             since: pass.now,
             large_bytes: 0,
         };
-        let if_enlarged = nodes_requested(op, body) * node_weight(memory);
+        let if_enlarged = weight_if_enlarged(memory, nodes_requested(op, body));
         self.submitted(port, in_core, bytes.max(if_enlarged.min(bytes_max)));
 
         let sender = &mut self.output.sender;

@@ -243,7 +243,7 @@ impl Connection {
         let is_overdue = now - to_millis(running.times.0) >= wait_max(self.link.timeout());
 
         // An urgent notice closes the connection, but only after the read.
-        let may_grow = running.claim_room(&port.core.memory, &port.is_precedence_taken)
+        let may_grow = running.claim_room(port, self.flow.waited(now))
             || is_overdue
             || self.link.outbox.is_urgent();
         if may_grow {
