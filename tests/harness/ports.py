@@ -27,11 +27,12 @@ def free_port() -> int:
     raise OSError("no free port between 10000 and 25000")
 
 
+def raise_file_limit() -> None:
+    """For a test with thousands of connections."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
 if __name__ == "__main__":
     for _ in range(int(sys.argv[1])):
         print(free_port())
-
-
-def raise_file_limit() -> None:
-    """For a test with thousands of connections."""
-    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
