@@ -101,9 +101,8 @@ impl Connection {
                 .unwrap_or_else(|| port.serving.clock.micros()),
         };
 
-        let expected = read
-            .estimate(&port.serving.handover.read(), &port.serving.options)
-            .unwrap_or(usize::MAX);
+        let nodes = nodes_requested(op, body);
+        let expected = self.expected_response_bytes(port, &read, nodes);
         let is_large = expected > SMALL_OUTPUT_BYTES;
 
         // One huge read must not fill the window of all other connections.
@@ -142,7 +141,7 @@ impl Connection {
             since: pass.now,
             large_bytes: 0,
         };
-        let if_enlarged = weight_if_enlarged(memory, nodes_requested(op, body));
+        let if_enlarged = weight_if_enlarged(memory, nodes);
         self.submitted(port, in_core, bytes.max(if_enlarged.min(bytes_max)));
 
         let sender = &mut self.output.sender;
@@ -153,5 +152,23 @@ impl Connection {
 
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         Ok(())
+    }
+
+    fn expected_response_bytes(
+        &self,
+        port: &ClientPort,
+        read: &PipelinedRead,
+        nodes: usize,
+    ) -> usize {
+        let estimate = read
+            .estimate(&port.serving.handover.read(), &port.serving.options)
+            .unwrap_or(usize::MAX);
+        if read.submitted.op != OpCode::MultiRead {
+            return estimate;
+        }
+
+        // Each part may name a node that this connection's writes create or enlarge.
+        let written = self.output.sender.order.write_bytes_max();
+        estimate.max(nodes * written.min(SMALL_OUTPUT_BYTES))
     }
 }
