@@ -120,7 +120,7 @@ pub struct ClientPort {
     pub(crate) turn_work_max: usize,
     /// Whether the core takes pipelined reads.
     pub(crate) pipelines_reads: AtomicBool,
-    /// Whether a large read may outgrow its share of the buffers.
+    /// Whether some large read holds the `Precedence`, and so may outgrow its share of the buffers.
     pub(super) is_precedence_taken: Arc<AtomicBool>,
     /// The admin thread's queue.
     pub admin: Sender<Command>,

@@ -40,7 +40,8 @@ fn has_room_for_huge_reads(memory: &MemoryState, expected: usize) -> bool {
 }
 
 /// Any client's write in flight may enlarge a value or a listing, and only large ones are shared. At
-/// this weight, a window of such responses fits into half of the buffers.
+/// this weight, a window of such responses fits into half of the buffers, unless a multiRead precedes
+/// the arrival of the write that enlarges its nodes.
 fn weight_if_enlarged(memory: &MemoryState, nodes: usize) -> usize {
     // Another member's write may not have arrived yet.
     let written = memory.ledger.balance(Account::Writes) as usize;
