@@ -92,7 +92,7 @@ def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi
 def test_huge_reads_take_turns_within_the_limit(scope, threads, writes):
     server = start(scope, 128, threads)
     clients = connect(server, 8)
-    paths = [f"/{n}" for n in range(1200)]
+    paths = [f"/{n}" for n in range(1500)]
     clients[0].pipeline(create(path, 10_000) for path in paths)
 
     requests = [put("/small", 10)] * writes + [wire.multi(wire.MULTI_READ, map(get, paths))]
