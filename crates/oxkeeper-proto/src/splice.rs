@@ -33,6 +33,16 @@ impl Splices {
         self.buffers.push((offset, buffer));
     }
 
+    /// Marks the place of a frame that is not built yet, with an empty buffer.
+    pub fn push_gap(&mut self, offset: usize) {
+        self.push(offset, SharedBytes::default());
+    }
+
+    #[inline]
+    pub fn has_gaps(&self) -> bool {
+        self.buffers.iter().any(|(_, buffer)| buffer.is_empty())
+    }
+
     /// Adds the buffers of other output, which is appended to this one at `offset`.
     #[inline]
     pub fn append(&mut self, offset: usize, other: Splices) {

@@ -143,8 +143,12 @@ impl Service {
                     out,
                     effects: &mut effects.signals.reads,
                 };
+                let earlier = step.effects.served.len();
                 self.clients.serve_reads(step, &self.flight, &mut budget);
-                if budget == 0 {
+
+                // The I/O layer may postpone a response only while the tree is unchanged.
+                let served = &step.effects.served[earlier..];
+                if budget == 0 || served.iter().any(|(_, read)| read.may_be_postponed()) {
                     break;
                 }
             }

@@ -236,6 +236,67 @@ fn a_node_that_grows_under_waiting_reads_disconnects_no_client() {
 }
 
 #[test]
+fn postponed_responses_show_the_tree_at_their_places() {
+    const GET_ACL: i32 = 6;
+    const SET_ACL: i32 = 7;
+    const MULTI_READ: i32 = 22;
+    const GET_EPHEMERALS: i32 = 103;
+    /// Their responses exceed what a connection may have unsent.
+    const FILLERS: usize = 500;
+
+    let (fixture, mut client) = Fixture::start(b"");
+    let name = |round: u8| format!("{round}").repeat(3000);
+    let part_header = |op, is_last: bool| [int(op), vec![is_last.into()], int(-1)].concat();
+    let round = |n: u8| {
+        let acl = [int(2), world_acl(31)[4..].to_vec(), int(1), text("digest")].concat();
+        let acl = [acl, text(&format!("{}:x", name(n)))].concat();
+        let parts = [
+            part_header(4, false),
+            text("/a"),
+            vec![0],
+            part_header(-1, true),
+        ];
+        [
+            set(1, "/a", name(n).repeat(5).as_bytes()),
+            request(1, SET_ACL, &[text("/a"), acl, int(-1)].concat()),
+            create(1, &format!("/a/{}", name(n)), b"", 1),
+            get(2, "/a", true),
+            request(2, GET_ACL, &text("/a")),
+            request(2, GET_CHILDREN, &[text("/a"), vec![0]].concat()),
+            request(2, GET_EPHEMERALS, &text("/")),
+            request(2, MULTI_READ, &parts.concat()),
+        ]
+        .concat()
+    };
+
+    let requests = [
+        set(1, "/a", &[7; 15_000]),
+        get(2, "/a", false).repeat(FILLERS),
+        round(1),
+        round(2),
+        set(1, "/a", b""),
+    ];
+    fixture.send_together(&mut client, &requests, 8);
+    eventually("the writes to end", || fixture.in_flight() == 0);
+
+    receive(&mut client, 1, 0);
+    (0..FILLERS).for_each(|_| assert_eq!(receive(&mut client, 2, 0)[4..15_004], [7; 15_000]));
+    for n in [1, 2] {
+        (0..3).for_each(|_| drop(receive(&mut client, 1, 0)));
+        for kind in 0..5 {
+            let body = String::from_utf8_lossy(&receive(&mut client, 2, 0)).into_owned();
+            assert!(body.contains(&name(n)), "read {kind} of round {n}");
+            assert!(!body.contains(&name(n + 1)), "read {kind} of round {n}");
+        }
+        receive(&mut client, -1, 0);
+    }
+    receive(&mut client, 1, 0);
+
+    // No watch was set a second time.
+    assert_eq!(client.call(&set(3, "/a", b"")).xid, 3);
+}
+
+#[test]
 fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
     let (fixture, mut bulk) = Fixture::start(b"");
     let mut other = fixture.server.client();

@@ -145,23 +145,21 @@ impl Tree {
         }
     }
 
-    /// Drops the image or view with the most saved bytes. Its reader notices through
+    /// Drops the image with the most saved bytes, or the oldest view if the views have more. Its reader notices through
     /// [`Tree::has_image`] or [`Tree::view`]. Not API.
     #[doc(hidden)]
     pub fn abandon_largest_reader(&mut self) {
-        // The largest of each kind, as its bytes and its position.
+        // The largest image, as its bytes and its position.
         let image = self
             .images
             .iter()
             .map(|image| image.saved.bytes)
             .zip(0..)
             .max();
-        let view = self.views.iter().map(|(_, undo)| undo.bytes).zip(0..).max();
 
-        match image.max(view) {
-            Some((_, at)) if image >= view => drop(self.images.remove(at)),
-            Some((_, at)) => drop(self.views.remove(at)),
-            None => {}
+        match image {
+            Some((bytes, at)) if bytes >= self.views.bytes() => drop(self.images.remove(at)),
+            _ => self.views.remove_oldest(),
         }
     }
 

@@ -48,12 +48,11 @@ impl Tree {
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
 
         let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
-        let for_views: usize = self.views.iter().map(|(_, undo)| undo.bytes).sum();
 
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
-            saved: (for_images + for_views) as u64,
+            saved: (for_images + self.views.bytes()) as u64,
             listings: self.segments.cached_bytes() as u64,
         }
     }

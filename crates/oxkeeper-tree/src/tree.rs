@@ -26,7 +26,7 @@ use crate::segment::table::Segments;
 use crate::sessions::Sessions;
 use crate::slab::Slab;
 use crate::slice::bounds::SliceBounds;
-use crate::view::undo::{Undo, ViewId};
+use crate::view::undo::Undo;
 use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted, Zxid, path};
 use std::num::NonZeroU32;
@@ -75,8 +75,8 @@ pub struct Tree {
     /// The pre-images of thawed images. They are freed in parts, because freeing millions at once
     /// would stall clients.
     pub(crate) garbage: Vec<SavedTable>,
-    pub(crate) views: Vec<(ViewId, Undo)>,
-    /// The number of the current [`ViewId`].
+    pub(crate) views: Undo,
+    /// The number of the current [`crate::ViewId`].
     pub(crate) generation: u64,
     pub(crate) last_processed: Zxid,
     pub(crate) last_write: Zxid,
@@ -150,7 +150,7 @@ impl Tree {
             images: Vec::new(),
             images_made: 0,
             garbage: Vec::new(),
-            views: Vec::new(),
+            views: Undo::new(),
             generation: 0,
             last_processed: Zxid::ZERO,
             last_write: Zxid::ZERO,

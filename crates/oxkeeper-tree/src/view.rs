@@ -7,14 +7,13 @@
 
 pub(crate) mod undo;
 
-use crate::content::content_bytes;
 use crate::node::{Extension, NodeId, Record};
 use crate::segment::FEW_NAMES;
 use crate::segment::table::EncodedNames;
 use crate::tree::Tree;
 use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::{AclList, SessionId, Stat};
-use undo::{ENTRY_BYTES, SavedNode, Undo, ViewId};
+use undo::{SavedNode, Undo, ViewId};
 
 static UNCHANGED: Undo = Undo::new();
 
@@ -71,9 +70,18 @@ impl Tree {
     /// Call this before each batch of changes. It preserves the views in `used`, and drops all
     /// others.
     pub fn keep_views(&mut self, used: &[ViewId]) {
-        self.views.retain(|(id, _)| used.contains(id));
-        if used.contains(&self.view_id()) {
-            self.views.push((self.view_id(), Undo::new()));
+        let unused = Vec::from_iter(self.views.views().filter(|id| !used.contains(id)));
+        self.update_views(&unused, used.contains(&self.view_id()));
+    }
+
+    /// Like [`Tree::keep_views`], in a time that does not depend on the number of views. Not API.
+    #[doc(hidden)]
+    pub fn update_views(&mut self, unused: &[ViewId], is_current_used: bool) {
+        for id in unused {
+            self.views.remove(*id);
+        }
+        if is_current_used {
+            self.views.add(self.view_id());
         }
         self.generation += 1;
     }
@@ -93,14 +101,11 @@ impl Tree {
             return Some(self.current_view());
         }
 
-        self.views
-            .iter()
-            .find(|(kept, _)| *kept == id)
-            .map(|(_, undo)| View {
-                tree: self,
-                undo,
-                id,
-            })
+        self.views.has(id).then_some(View {
+            tree: self,
+            undo: &self.views,
+            id,
+        })
     }
 
     /// A session's ephemeral nodes in order of creation, for the view of the current state.
@@ -116,57 +121,40 @@ impl Tree {
     /// Call this before a node or its links change.
     #[inline]
     pub(crate) fn save_for_views(&mut self, id: NodeId) {
-        if !self.views.is_empty() {
+        if self.views.has_views() {
             self.save_for_views_slow(id);
         }
     }
 
     #[cold]
     fn save_for_views_slow(&mut self, id: NodeId) {
-        let extension = self.extension(id).cloned();
         let record = self.nodes.get(id.0);
-        let acl = self.acls.list(record.acl);
-        // The views share one buffer of large data, so each is charged a part of it.
-        let sharers = if record.content.shared().is_some() {
-            self.views.len()
-        } else {
-            1
-        };
+        let extension = record.link.extension();
 
-        for (_, undo) in &mut self.views {
-            undo.nodes.entry(id.0).or_insert_with(|| {
-                undo.bytes += ENTRY_BYTES + content_bytes(&record.content) / sharers;
-                Some(SavedNode {
-                    record: record.clone(),
-                    extension: extension.clone(),
-                    acl: acl.clone(),
-                })
-            });
-        }
+        self.views.save(id.0, || {
+            Some(SavedNode {
+                record: record.clone(),
+                extension: extension.map(|slot| self.extensions.get(slot).clone()),
+                acl: self.acls.list(record.acl).clone(),
+            })
+        });
     }
 
-    /// Records that the slot was free, unless a view has already saved an earlier node from it.
+    /// Records that the slot was free, unless an earlier node has been saved from it.
+    #[inline]
     pub(crate) fn note_created_for_views(&mut self, id: NodeId) {
-        for (_, undo) in &mut self.views {
-            undo.nodes.entry(id.0).or_insert_with(|| {
-                undo.bytes += ENTRY_BYTES;
-                None
-            });
+        if self.views.has_views() {
+            self.views.save(id.0, || None);
         }
     }
 
     /// Call this before a node is removed. The views that contain it can then still find it by
     /// name.
+    #[inline]
     pub(crate) fn note_deleted_for_views(&mut self, id: NodeId) {
-        self.save_for_views(id);
-
-        for (_, undo) in &mut self.views {
-            if let Some(SavedNode { record, .. }) = &undo.nodes[&id.0] {
-                undo.deleted
-                    .entry(record.parent.0)
-                    .or_default()
-                    .insert(record.content.name().into(), id);
-            }
+        if self.views.has_views() {
+            self.save_for_views_slow(id);
+            self.views.note_deleted(id);
         }
     }
 }
@@ -174,7 +162,7 @@ impl Tree {
 impl<'a> View<'a> {
     /// Like [`Tree::node`].
     pub fn node(self, path: &str) -> Option<ViewNode<'a>> {
-        if self.undo.nodes.is_empty() || path.is_empty() || path == "/" {
+        if !self.undo.has_changes() || path.is_empty() || path == "/" {
             return self.tree.lookup(path).map(|id| self.existing(id));
         }
 
@@ -185,12 +173,7 @@ impl<'a> View<'a> {
     }
 
     fn child(self, parent: NodeId, name: &str) -> Option<ViewNode<'a>> {
-        let deleted = self
-            .undo
-            .deleted
-            .get(&parent.0)
-            .and_then(|names| names.get(name))
-            .copied();
+        let deleted = self.undo.deleted(parent, name, self.id);
         let node = self.in_slot(deleted.or_else(|| self.tree.child(parent, name))?)?;
         // A new node may have taken the slot of an unrelated one.
         (node.record().parent == parent && node.name() == name).then_some(node)
@@ -199,7 +182,7 @@ impl<'a> View<'a> {
     /// The saved node if the slot has changed, and otherwise the live one. `None` if the slot was
     /// free when the view began.
     fn in_slot(self, id: NodeId) -> Option<ViewNode<'a>> {
-        match self.undo.nodes.get(&id.0) {
+        match self.undo.node(id.0, self.id) {
             Some(None) => None,
             saved => Some(ViewNode {
                 tree: self.tree,

@@ -88,6 +88,38 @@ def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi
     assert server.peak_mib() < 128
 
 
+@pytest.mark.needs("cc")
+def test_multi_reads_that_precede_the_write_that_enlarges_them_are_served(scope):
+    server = start(scope, 256, sync_delay=0)
+    publisher, *clients = connect(server, 201)
+    paths = [f"/{n}" for n in range(60)]
+    publisher.pipeline(map(create, paths))
+    reads = [wire.multi(wire.MULTI_READ, map(get, paths[n : n + 15])) for n in range(0, 60, 15)] * 2
+
+    # This write occupies the disk, so that the following ones commit together.
+    server.set_sync_delay(2)
+    publisher.send([put("/small", 10)])
+    wait("the first write to arrive", lambda: server.mntr("outstanding_requests"))
+    for client in clients:
+        client.send([put("/small", 10), *reads])
+    publisher.send([multi(*(put(path, VALUE) for path in paths))])
+
+    equal(results(clients, 1 + len(reads)), {0})
+    assert server.peak_mib() < 256
+
+
+def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(scope):
+    server = start(scope, 128)
+    idle, writer = connect(server, 2)
+    paths = [f"/{n}" for n in range(160)]
+    writer.pipeline(create(path, 500_000) for path in paths)
+
+    send_together(server, [idle], lambda _: [put("/small", VALUE), *[get("/small")] * 900])
+    for _ in range(2):
+        writer.pipeline(put(path, 500_000) for path in paths)
+    assert server.peak_mib() < 128
+
+
 @pytest.mark.parametrize(("threads", "writes"), [(2, 0), (2, 1), (8, 0)])
 def test_huge_reads_take_turns_within_the_limit(scope, threads, writes):
     server = start(scope, 128, threads)

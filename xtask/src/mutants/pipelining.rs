@@ -34,10 +34,27 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "responses and events do not wait for an earlier sliced read",
         like: "",
         edits: &[(
-            "server/src/core/outboxes.rs",
-            "match «self.backlogs.get_mut(&conn)» {",
-            "None::<&mut Backlog>",
+            "server/src/shared/connection/sender.rs",
+            "if !self.splices.is_empty() || «self.has_gaps()» {",
+            "false",
         )],
+    },
+    Mutant {
+        name: "postponed-read-sees-batch",
+        what: "a response is built again after its batch has changed the tree",
+        like: "",
+        edits: &[
+            (
+                "replica/src/service.rs",
+                "read.may_be_postponed()",
+                "read.may_be_postponed() && false",
+            ),
+            (
+                "replica/src/read/pipelined.rs",
+                "self.zxid == state.tree.last_processed()",
+                "true",
+            ),
+        ],
     },
     Mutant {
         name: "deferred-read-without-watch",

@@ -45,7 +45,7 @@ pub enum Response {
         splices: Splices,
     },
     /// The I/O layer preserves the view, runs the slices, and withholds the connection's later
-    /// output meanwhile.
+    /// output meanwhile. The batch ends here.
     Sliced { read: Box<SlicedRead>, view: ViewId },
 }
 
@@ -106,6 +106,11 @@ impl PipelinedRead {
             op: self.submitted.op,
             body: &self.submitted.body,
         }
+    }
+
+    /// A response of up to this size, normally 2 KiB, is never postponed.
+    pub fn small_response_bytes(&self) -> usize {
+        self.work_max / 128
     }
 
     /// Calls `read` with the identities that the connection had when the request arrived.
@@ -269,6 +274,40 @@ fn listing_bytes(state: &State, path: &str) -> usize {
 }
 
 impl ServedRead {
+    /// Whether its response is worth dropping if there is no room for it.
+    pub fn may_be_postponed(&self) -> bool {
+        let Response::Complete { done, frame, .. } = &self.response else {
+            return false;
+        };
+
+        frame.len() > self.read.small_response_bytes()
+            && done.error == ErrorCode::Ok
+            && matches!(
+                self.read.submitted.op,
+                OpCode::GetData
+                    | OpCode::GetAcl
+                    | OpCode::GetChildren
+                    | OpCode::GetChildren2
+                    | OpCode::GetEphemerals
+                    | OpCode::MultiRead
+            )
+    }
+
+    /// Begins a read that builds the same response from the current view, and sets no watch. `None`
+    /// if the tree has changed, as it has for a read that was deferred by a suspension.
+    pub fn begin_again(
+        &self,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+    ) -> Option<Box<SlicedRead>> {
+        (self.zxid == state.tree.last_processed()).then(|| {
+            let unused = &watches.with(NotedWatch::instead_of);
+            self.read
+                .begin_sliced(state, options, unused, &mut Namespaces::default())
+        })
+    }
+
     /// For a read that was served with a [`NotedWatch`]: does its work on the real table, which may
     /// change the response.
     pub(crate) fn settle_watch(

@@ -155,9 +155,7 @@ impl ClientPort {
         let closing: u64 = evicted.iter().map(|holder| holder.bytes).sum();
         let mut evicted = Vec::from_iter(evicted.into_iter().map(|holder| holder.link));
 
-        // The ledger has a closed connection's backlog until the core's next round.
-        let held: u64 = others.iter().map(|holder| holder.bytes).sum();
-        let mut bytes = held.min(self.core.memory.kept_buffers().saturating_sub(closing));
+        let mut bytes = self.core.memory.kept_buffers().saturating_sub(closing);
         let now = self.serving.clock.micros();
         if bytes <= bytes_max {
             return evicted;

@@ -5,6 +5,7 @@
 //! Its work is bounded, so a busy connection delays the thread's others only briefly. A request
 //! that the [gate](super::gate) holds back stays in the [`Input`].
 
+mod gaps;
 mod keeper;
 mod login;
 mod memory;
@@ -20,6 +21,7 @@ use super::accounting::Recorder;
 use super::activity::Activity;
 use super::end::End;
 use super::flow::Flow;
+use super::gap::Gap;
 use super::gate::SMALL_OUTPUT_BYTES;
 use super::input::Input;
 use super::large_read::LargeRead;
@@ -101,6 +103,8 @@ struct Reads {
     /// How many writes and syncs precede the next read.
     submitted_count: u64,
     large_read: LargeRead,
+    /// The first gap in the output, once its turn has come.
+    gap: Option<Box<Gap>>,
     /// For the result of the incident query at the front of the input.
     query: Option<Arc<Mutex<Option<Vec<u8>>>>>,
     client_zxid: ClientZxid,
@@ -219,7 +223,7 @@ impl Connection {
         let unsent_bytes = self.output.sender.waiting();
         let input_bytes = self.input.pending.len();
         let turn = match self.process(port, scratch) {
-            Turn::Open if self.output.sender.can_send_more() => Turn::Again,
+            Turn::Open if self.has_output_to_do() => Turn::Again,
             turn => turn,
         };
 
@@ -235,13 +239,19 @@ impl Connection {
         turn
     }
 
+    /// Whether there is output for which no event will come.
+    #[inline]
+    fn has_output_to_do(&self) -> bool {
+        self.output.sender.can_send_more() || self.can_fill_gap()
+    }
+
     /// Whether the only remaining work is to send the core's responses.
     fn waits_for_core_only(&self) -> bool {
         let waits = self.protocol.phase() == Phase::Established
             && self.output.sender.order.outstanding() > 0;
         waits
             && self.input.pending.is_empty()
-            && self.output.sender.waiting() == 0
+            && self.output.sender.has_sent_all()
             && !self.input.has_ended
     }
 
@@ -268,6 +278,9 @@ impl Connection {
             );
         }
 
+        if self.output.sender.has_gaps() {
+            self.fill_gaps(port, scratch);
+        }
         if let Err(error) = self.output.sender.send_unsent() {
             return self.on_write_error(&error);
         }
@@ -293,6 +306,11 @@ impl Connection {
             .link
             .outbox
             .drain_spliced(&mut out, &mut self.output.sender.splices);
+        if self.output.sender.splices.has_gaps() {
+            // The gate must see them in this turn.
+            self.output.sender.queue_last(&mut out);
+        }
+
         self.turn.work = 0;
         self.turn.is_interrupted = false;
         let done = self
@@ -319,7 +337,7 @@ impl Connection {
         match sent {
             Err(error) => self.on_write_error(&error),
             Ok(()) if self.is_closing() => self.continue_closing(port, scratch),
-            Ok(()) if is_throttled && !self.output.sender.can_send_more() => Turn::Stalled,
+            Ok(()) if is_throttled && !self.has_output_to_do() => Turn::Stalled,
             Ok(()) if self.has_work_left(port) => Turn::Again,
             Ok(()) => Turn::Open,
         }
@@ -336,7 +354,7 @@ impl Connection {
         let is_over = if self.link.restriction.closes() {
             self.has_served_restriction(port, scratch)
         } else {
-            self.output.sender.waiting() == 0 || self.output.drops_backlog
+            self.output.sender.has_sent_all() || self.output.drops_backlog
         };
         if is_over { Turn::Closed } else { Turn::Open }
     }

@@ -10,6 +10,16 @@ pub(crate) enum End {
     Because(String),
 }
 
+impl End {
+    pub(super) fn view_lost() -> End {
+        End::Because(
+            "a large read cannot be completed: the leader replaced this server's data, or memory is \
+             short"
+                .into(),
+        )
+    }
+}
+
 /// Why a request has not been taken. One that waits stays in the input, to be decoded again.
 #[derive(Debug)]
 pub(super) enum Stop {

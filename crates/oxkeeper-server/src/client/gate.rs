@@ -60,6 +60,8 @@ pub(super) struct Basics {
     /// There is no leader, or no lease.
     pub lacks_leader: bool,
     pub is_paced: bool,
+    /// Earlier responses are postponed.
+    pub has_gaps: bool,
 }
 
 impl Basics {
@@ -70,8 +72,11 @@ impl Basics {
             Some(Wait::Order)
         } else if self.lacks_leader {
             Some(Wait::Leader)
+        } else if self.is_paced {
+            Some(Wait::Pace)
         } else {
-            self.is_paced.then_some(Wait::Pace)
+            let is_read = matches!(demand, Demand::Read { .. } | Demand::PipelinedRead { .. });
+            (is_read && self.has_gaps).then_some(Wait::Output)
         }
     }
 }
@@ -86,6 +91,8 @@ pub(super) struct Read {
     /// The client has stopped reading while it cannot send, as kazoo does. It is then waiting for
     /// the server, which has no memory left to read its input ahead.
     pub is_client_blocked: bool,
+    /// The read is postponed, and its view of the tree takes memory that writes may soon need.
+    pub keeps_old_nodes: bool,
     pub are_buffers_half_full: bool,
     pub are_buffers_nearly_full: bool,
     pub waited: Millis,
@@ -101,8 +108,12 @@ impl Read {
 
     pub(super) fn wait(self) -> Option<Wait> {
         let is_short = self.are_buffers_half_full;
-        if self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short {
-            return (!self.is_client_blocked).then_some(Wait::Output);
+        let has_much_unsent =
+            self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short;
+        if has_much_unsent {
+            let cannot_wait =
+                self.is_client_blocked || self.keeps_old_nodes && !self.are_buffers_nearly_full;
+            return (!cannot_wait).then_some(Wait::Output);
         }
 
         let is_overdue =

@@ -29,40 +29,44 @@ pub(super) struct Running {
     pub _view: ViewGuard,
     /// When the request arrived and when the read began, in microseconds.
     pub times: (u64, u64),
-    pub precedence: Option<Precedence>,
+    pub precedence: Precedence,
 }
 
-/// Only the read that holds this may outgrow its thread's part of a quarter of the buffers. Those of
+/// Only the read that has precedence may outgrow its thread's part of a quarter of the buffers. Those of
 /// several threads would otherwise fill the buffers before any could be sent.
-pub(super) struct Precedence(Arc<AtomicBool>);
+#[derive(Default)]
+pub(super) struct Precedence(Option<Arc<AtomicBool>>);
 
 impl Drop for Precedence {
     fn drop(&mut self) {
-        self.0.store(false, Relaxed);
+        if let Some(is_taken) = &self.0 {
+            is_taken.store(false, Relaxed);
+        }
     }
 }
 
-impl Running {
-    pub(crate) fn bytes(&self) -> usize {
-        self.read.bytes()
-    }
-
-    /// Returns whether it may grow. It gets [`Precedence`] once the other buffers leave half free, or
-    /// else after a short pause.
-    pub(super) fn claim_room(&mut self, port: &ClientPort, paused: Millis) -> bool {
+impl Precedence {
+    /// Returns whether the read may grow. It gets precedence once the other buffers leave half free,
+    /// or else after a short pause.
+    pub(super) fn claim_room(
+        &mut self,
+        port: &ClientPort,
+        read: &SlicedRead,
+        paused: Millis,
+    ) -> bool {
         let memory = &port.core.memory;
-        let bytes = self.bytes() as u64;
+        let bytes = read.bytes() as u64;
         let share = memory.buffers_max() / 4 / port.io.len().max(1) as u64;
-        if self.precedence.is_some() || bytes <= share {
+        if self.0.is_some() || bytes <= share {
             return true;
         }
 
         let has_room = memory.buffers().saturating_sub(bytes) <= memory.buffers_half();
         let is_taken = &port.is_precedence_taken;
         if (has_room || paused >= PAUSE_MAX) && !is_taken.swap(true, Relaxed) {
-            self.precedence = Some(Precedence(is_taken.clone()));
+            self.0 = Some(is_taken.clone());
         }
-        self.precedence.is_some()
+        self.0.is_some()
     }
 }
 

@@ -12,6 +12,7 @@ pub mod connection;
 mod descriptor_budget;
 mod end;
 mod flow;
+mod gap;
 mod gate;
 mod host;
 mod input;
@@ -22,6 +23,7 @@ mod output;
 mod pacing;
 pub mod port;
 mod protocol;
+pub(crate) mod read_metrics;
 mod restore;
 mod restriction;
 pub(crate) mod sasl;
@@ -29,9 +31,7 @@ pub(crate) mod scratch;
 pub mod sender;
 pub mod throttle;
 
-pub(crate) use accounting::log_refused_read;
 pub use descriptor_budget::connections_under_limit;
-pub(crate) use gate::SMALL_OUTPUT_BYTES;
 pub(crate) use protocol::Identity;
 pub(crate) use restriction::is_watch_denied;
 

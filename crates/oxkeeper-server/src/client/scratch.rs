@@ -1,6 +1,7 @@
 //! What an I/O thread lends to the connection whose turn it is.
 
 use super::large_read::LargeReads;
+use super::read_metrics::ReadMetrics;
 use crate::observability::traffic::Sampler;
 use crate::shared::core_message::CoreMessage;
 use oxkeeper_types::arena::Arena;
@@ -20,6 +21,7 @@ pub(crate) struct Buffers {
     /// Packs the bodies of submitted requests.
     pub bodies: Arena,
     pub large_reads: LargeReads,
+    pub read_metrics: ReadMetrics,
     pub sampler: Sampler,
     /// Closed connections whose watches are removed in slices.
     pub unwatching: VecDeque<ConnId>,

@@ -240,7 +240,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.publish_shortage(now.monotonic);
         self.review_snapshot_pause(now.monotonic);
 
-        self.deliver(began.micros);
+        self.deliver(None, began.micros);
         self.dispatch();
         self.probe.dispatched();
         self.transfers.report();
@@ -502,7 +502,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         drop(watches);
 
         let applied = state.tree.last_processed();
-        self.deliver(locked.micros);
+        self.deliver(Some(&state), locked.micros);
         drop(state);
         (locked, applied)
     }
@@ -583,7 +583,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// Carries out the effects on clients: responses, watch events, leases, closes and changes of
     /// role. It also starts snapshots. `began` is when the work on them began, in microseconds.
-    fn deliver(&mut self, began: u64) {
+    fn deliver(&mut self, state: Option<&State>, began: u64) {
         let EventLoop {
             effects: Effects {
                 io: out, signals, ..
@@ -601,7 +601,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if !signals.denials.is_empty() {
             outboxes.restrict(links, &mut signals.denials);
         }
-        outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
+        outboxes.deliver(links, out, &mut signals.reads.served, state, began, dirty);
 
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
@@ -688,16 +688,6 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
         }
         if self.share.queue.supervisor.is_halted() {
             return true;
-        }
-
-        if self.outboxes.has_sliced_reads() {
-            self.outboxes.run_slice(
-                &mut self.links,
-                &mut self.effects.signals.reads.namespaces,
-                &mut self.dirty,
-            );
-            // The next slice follows whatever has arrived meanwhile.
-            self.share.queue.enqueue(Event::Tick);
         }
 
         for event in self.effects.signals.failover_events.drain(..) {

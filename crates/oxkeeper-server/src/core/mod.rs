@@ -6,7 +6,6 @@ mod in_flight;
 mod leases;
 mod outboxes;
 mod probe;
-mod read_metrics;
 pub(crate) mod reclaim;
 pub mod replica;
 mod saved_nodes;

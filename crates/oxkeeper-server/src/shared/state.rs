@@ -25,7 +25,8 @@ pub struct Lent<T>(Mutex<Option<T>>);
 /// A connection's queued output. The core fills it, and the connection's I/O thread drains it.
 #[derive(Debug)]
 pub struct Outbox<N> {
-    waiting: Mutex<(Waiting<N>, ReadResponses)>,
+    /// With the shared buffers of pipelined reads. [`Waiting`] is released and cannot grow.
+    waiting: Mutex<(Waiting<N>, Splices)>,
     /// Whether `waiting` is non-empty, so that reads can skip the lock. Written only under the
     /// lock.
     any: AtomicBool,
@@ -43,14 +44,6 @@ pub struct Waiting<N> {
     pub notices: Vec<N>,
     /// Memory is short: the bytes were dropped and the connection must be closed.
     pub overflowed: bool,
-}
-
-/// What an outbox holds for responses to pipelined reads. [`Waiting`] is released and cannot grow.
-#[derive(Debug, Default)]
-pub(crate) struct ReadResponses {
-    /// Their share of [`Waiting::bytes`].
-    pub bytes: usize,
-    pub splices: Splices,
 }
 
 impl<N> Default for Waiting<N> {
@@ -164,15 +157,12 @@ impl<N> Outbox<N> {
     /// Adds output. Returns true if the outbox was empty, in which case the caller must notify the
     /// I/O thread.
     pub fn put(&self, fill: impl FnOnce(&mut Waiting<N>)) -> bool {
-        self.put_with_reads(|waiting, _| fill(waiting))
+        self.put_spliced(|waiting, _| fill(waiting))
     }
 
-    pub(crate) fn put_with_reads(
-        &self,
-        fill: impl FnOnce(&mut Waiting<N>, &mut ReadResponses),
-    ) -> bool {
-        let (waiting, reads) = &mut *self.lock();
-        fill(waiting, reads);
+    pub(crate) fn put_spliced(&self, fill: impl FnOnce(&mut Waiting<N>, &mut Splices)) -> bool {
+        let (waiting, shared) = &mut *self.lock();
+        fill(waiting, shared);
 
         // Relaxed would suffice for client reads: the read lock orders them after stores made under
         // the write lock. After a store outside that lock (a refused handshake, a command's output)
@@ -199,9 +189,9 @@ impl<N> Outbox<N> {
             };
         }
 
-        let (waiting, reads) = &mut *self.lock();
-        if reads.bytes > 0 && !waiting.overflowed {
-            splices.append(out.len(), std::mem::take(reads).splices);
+        let (waiting, shared) = &mut *self.lock();
+        if !shared.is_empty() && !waiting.overflowed {
+            splices.append(out.len(), std::mem::take(shared));
         }
         self.any.store(false, Ordering::Relaxed);
 
@@ -242,7 +232,7 @@ impl<N> Outbox<N> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Waiting<N>, ReadResponses)> {
+    fn lock(&self) -> MutexGuard<'_, (Waiting<N>, Splices)> {
         self.waiting
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner())

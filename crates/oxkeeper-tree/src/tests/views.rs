@@ -1,7 +1,7 @@
 //! A view keeps showing the state at which it began, whatever happens to the tree.
 
 use super::model::{Model, options};
-use super::random::{history, step};
+use super::random::{Op, history, step};
 use crate::*;
 use oxkeeper_types::{AclList, SessionId, Stat};
 use proptest::prelude::*;
@@ -58,6 +58,36 @@ fn a_view_ends_when_it_is_not_kept_or_the_tree_is_replaced() {
     );
 }
 
+#[test]
+fn views_share_what_a_change_saves() {
+    let saved_for = |count: usize| {
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        let mut used = Vec::new();
+        for _ in 0..count {
+            used.push(tree.view_id());
+            tree.keep_views(&used);
+        }
+
+        let create = Op::Create {
+            path: "/a".into(),
+            kind: 0,
+            data: None,
+            acl: 0,
+        };
+        step(&mut tree, &mut model, 1, &create, 1, false);
+        let saved = tree.memory().saved;
+        tree.keep_views(&used[..1]);
+        assert_eq!(tree.memory().saved, saved, "the oldest view inherits it");
+        tree.keep_views(&[tree.view_id()]);
+        assert_eq!(tree.memory().saved, 0);
+        saved
+    };
+
+    assert!(saved_for(1) > 0);
+    assert_eq!(saved_for(100), saved_for(1));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         failure_persistence: None,
@@ -69,6 +99,8 @@ proptest! {
     fn views_show_the_tree_as_it_was_when_they_began(
         ops in history(true, 80),
         raw in any::<bool>(),
+        interval in 1..10_usize,
+        drops in prop::collection::vec(0..40_usize, 80),
     ) {
         let mut tree = Tree::new(options());
         let mut model = Model::new();
@@ -77,7 +109,7 @@ proptest! {
         let mut used = Vec::new();
         for (n, (session, op)) in ops.iter().enumerate() {
             paths.extend(model.nodes.keys().cloned());
-            if n % 10 == 0 {
+            if n % interval == 0 {
                 let nodes: Vec<_> = paths
                     .iter()
                     .map(|path| (path.clone(), in_tree(&tree, path)))
@@ -93,6 +125,10 @@ proptest! {
                     owned,
                 ));
                 used.push(tree.view_id());
+            }
+            if let Some(&at) = drops.get(n).filter(|at| **at < used.len()) {
+                used.remove(at);
+                views.remove(at);
             }
             tree.keep_views(&used);
             step(&mut tree, &mut model, *session, op, n as i64 + 1, raw);

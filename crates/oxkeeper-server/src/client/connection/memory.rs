@@ -29,8 +29,10 @@ impl Connection {
             .is_backlogged
             .store(self.flow.is_backlogged(), Relaxed);
 
-        let waits =
-            self.input.has_whole_request() || self.input.lacks_room || self.is_reading_in_slices();
+        let waits = self.input.has_whole_request()
+            || self.input.lacks_room
+            || self.is_reading_in_slices()
+            || self.output.sender.has_gaps();
         let has_progressed = std::mem::take(&mut self.output.sender.has_progressed)
             || !has_unsent && has_input_changed;
 
@@ -54,11 +56,12 @@ impl Connection {
 
         port.recount_outbox(&self.link);
 
-        let read_bytes = if let LargeRead::Running(running) = &self.reads.large_read {
-            running.bytes()
-        } else {
-            0
+        let running_bytes = match (&self.reads.large_read, &self.reads.gap) {
+            (LargeRead::Running(running), _) => running.read.bytes(),
+            (_, Some(gap)) => gap.postponed.read.bytes(),
+            _ => 0,
         };
+        let read_bytes = running_bytes + self.link.postponed.bytes();
         let unsent = self
             .output
             .sender
@@ -75,6 +78,7 @@ impl Connection {
     pub(super) fn release_buffers(&mut self, port: &ClientPort) {
         self.output.sender.forget_unsent();
         port.discard_outbox(&self.link);
+        self.link.postponed.discard();
         self.link
             .buffered
             .set_own(&port.core.memory.ledger, 0, || 0);

@@ -5,7 +5,7 @@ use super::{Connection, Turn};
 use crate::client::accounting::Tally;
 use crate::client::end::{End, Stop};
 use crate::client::gate::{Demand, wait_max};
-use crate::client::large_read::{LargeRead, LargeReads, Running};
+use crate::client::large_read::{LargeRead, LargeReads, Precedence, Running};
 use crate::client::port::ClientPort;
 use crate::client::protocol::Request;
 use crate::client::restriction::{deny_watch, is_watch_denied};
@@ -229,7 +229,7 @@ impl Connection {
             read,
             _view: port.views.pin(&state.tree),
             times,
-            precedence: None,
+            precedence: Precedence::default(),
         }));
         Ok(())
     }
@@ -243,7 +243,9 @@ impl Connection {
         let is_overdue = now - to_millis(running.times.0) >= wait_max(self.link.timeout());
 
         // An urgent notice closes the connection, but only after the read.
-        let may_grow = running.claim_room(port, self.flow.waited(now))
+        let may_grow = running
+            .precedence
+            .claim_room(port, &running.read, self.flow.waited(now))
             || is_overdue
             || self.link.outbox.is_urgent();
         if may_grow {
@@ -304,32 +306,35 @@ impl Connection {
                     .client_zxid
                     .on_response(running.read.request(), last);
 
-                let mut bytes = 0;
-                for (chunk, splices) in chunks.into_iter().zip(running.read.take_splices()) {
-                    bytes += chunk.len() + splices.bytes();
-                    self.output.sender.queue(chunk, splices);
-                }
-
+                let bytes = self.queue_response(&mut running.read, chunks);
                 let read = &running.read;
-                self.activity.on_late_response();
                 self.recorder(port)
                     .record_read(read.request(), done, read.zxid(), bytes);
                 self.recorder(port)
                     .record_large_read(read.request(), bytes, running.times);
             }
-            Slice::ViewLost => {
-                return Err(End::Because(
-                    "the leader replaced this server's data during a large read".into(),
-                ));
-            }
+            Slice::ViewLost => return Err(End::view_lost()),
         }
 
         // The core wakes the connection when the hold ends.
         Ok(if is_paused { Turn::Open } else { Turn::Again })
     }
 
+    /// Queues the output of a sliced read, and returns its size.
+    pub(super) fn queue_response(&mut self, read: &mut SlicedRead, chunks: Vec<Vec<u8>>) -> usize {
+        self.activity.on_late_response();
+
+        let mut bytes = 0;
+        for (chunk, splices) in chunks.into_iter().zip(read.take_splices()) {
+            bytes += chunk.len() + splices.bytes();
+            self.output.sender.queue(chunk, splices);
+        }
+        bytes
+    }
+
     pub(super) fn abandon_large_read(&mut self, queue: &mut LargeReads) {
         queue.is_running &= !self.is_reading_in_slices();
         self.reads.large_read = LargeRead::None;
+        self.abandon_gap(queue);
     }
 }

@@ -3,6 +3,7 @@
 
 use super::Connection;
 use crate::client::end::{End, Stop};
+use crate::client::gap::Gap;
 use crate::client::gate::{
     Basics, Decision, Demand, OVERDUE, Outstanding, Pipeline, Read, Write, wait_max,
 };
@@ -98,6 +99,7 @@ impl Connection {
         let basics = Basics {
             has_outstanding: self.output.sender.order.outstanding() > 0,
             lacks_leader: pass.permit != Permit::Now || port.is_held(),
+            has_gaps: self.output.sender.has_gaps(),
             is_paced: self.flow.pacing.delays(pass.now),
         };
         if let Some(reason) = basics.wait_of(demand) {
@@ -131,22 +133,25 @@ impl Connection {
 
     #[inline(always)]
     fn wait_of_read(&self, port: &ClientPort, is_large: bool, now: Millis) -> Option<Wait> {
-        let unsent = self.output.sender.waiting();
-        if Read::is_negligible(is_large, unsent) {
+        if Read::is_negligible(is_large, self.output.sender.waiting()) {
             return None;
         }
+        self.read_facts(port, is_large, self.flow.waited(now))
+            .wait()
+    }
 
+    pub(super) fn read_facts(&self, port: &ClientPort, is_large: bool, waited: Millis) -> Read {
         let memory = &port.core.memory;
-        let read = Read {
+        Read {
             is_large,
-            unsent,
+            unsent: self.output.sender.waiting(),
             is_client_blocked: self.flow.is_input_full && self.is_client_blocked(port),
+            keeps_old_nodes: false,
             are_buffers_half_full: memory.are_buffers_half_full(),
             are_buffers_nearly_full: memory.are_buffers_nearly_full(),
-            waited: self.flow.waited(now),
+            waited,
             wait_max: wait_max(self.link.timeout()),
-        };
-        read.wait()
+        }
     }
 
     #[cold]
@@ -266,16 +271,47 @@ impl Connection {
                 };
                 self.flow.retry_within(scratch, self.link.conn, delay, now);
             }
-            Wait::Buffers => {
-                self.touch(scratch);
-                if self.flow.waited(now) >= OVERDUE.min(Millis(wait_max(self.link.timeout()).0 / 2))
-                {
-                    port.evict_stuck();
-                }
-                self.flow
-                    .retry_within(scratch, self.link.conn, BUFFERS_RETRY, now);
-            }
+            Wait::Buffers => self.wait_for_buffers(port, scratch, self.flow.waited(now), now),
         }
+    }
+
+    /// Records that the first gap in the output waits.
+    pub(super) fn wait_at_gap(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        gap: &mut Gap,
+        reason: Wait,
+        now: Millis,
+    ) {
+        if gap.begin_wait(reason, now) {
+            let metrics = &port.metrics.io[self.link.thread];
+            bump(&metrics.requests.waits[reason as usize], 1);
+        }
+
+        match reason {
+            Wait::Buffers => self.wait_for_buffers(port, scratch, gap.waited(now), now),
+            Wait::Output => self
+                .flow
+                .retry_within(scratch, self.link.conn, OUTPUT_RETRY, now),
+            // The queue of large reads wakes it.
+            _ => {}
+        }
+    }
+
+    fn wait_for_buffers(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        waited: Millis,
+        now: Millis,
+    ) {
+        self.touch(scratch);
+        if waited >= OVERDUE.min(Millis(wait_max(self.link.timeout()).0 / 2)) {
+            port.evict_stuck();
+        }
+        self.flow
+            .retry_within(scratch, self.link.conn, BUFFERS_RETRY, now);
     }
 
     /// How much to read from the socket. `None` if a large request waits there for memory, because

@@ -38,7 +38,7 @@ fn every_request_waits_for_a_leader_and_its_pace_and_some_for_their_order() {
         Demand::PipelinedRead { is_large: false },
         Demand::Write(OpCode::SetData),
     ];
-    let order = Some(Wait::Order);
+    let [order, output] = [Wait::Order, Wait::Output].map(Some);
 
     check(
         Basics::default(),
@@ -56,6 +56,7 @@ fn every_request_waits_for_a_leader_and_its_pace_and_some_for_their_order() {
                 [Some(Wait::Leader); 4],
             ),
             ("paced", |b| b.is_paced = true, [Some(Wait::Pace); 4]),
+            ("gaps", |b| b.has_gaps = true, [None, output, output, None]),
         ],
     );
 }
@@ -149,6 +150,19 @@ fn a_read_waits_for_its_client_or_for_buffers() {
                 None,
             ),
             ("some unsent", |r| r.unsent = SMALL_OUTPUT_BYTES + 1, output),
+            (
+                "old nodes",
+                |r| (r.unsent, r.keeps_old_nodes) = (usize::MAX, true),
+                None,
+            ),
+            (
+                "old nodes without room",
+                |r| {
+                    (r.unsent, r.keeps_old_nodes) = (usize::MAX, true);
+                    r.are_buffers_nearly_full = true;
+                },
+                output,
+            ),
             (
                 "some unsent with room",
                 |r| (r.unsent, r.are_buffers_half_full) = (OUTBOX_BYTES_HIGH, false),

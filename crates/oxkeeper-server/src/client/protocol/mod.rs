@@ -295,7 +295,7 @@ impl Protocol {
 #[inline]
 pub(super) fn class_of(route: Route, order: &Order) -> Class {
     match route {
-        // The connection would close before a sliced read is complete.
+        // The end of a session may discard the reads that the core has yet to serve.
         Route::Submit(OpCode::CloseSession) if order.has_reads() => Class::Here,
         Route::Submit(_) => Class::Core,
         // Its slices need the current tree. Clients send it before any write.

@@ -1,6 +1,7 @@
 //! A client connection as other threads see it: its outbox, its sender while lent out, and
 //! statistics for `cons`.
 
+use super::postponed::PostponedReads;
 use super::restriction::AtomicRestriction;
 use super::sender::Sender;
 use crate::observability::traffic::Client;
@@ -40,6 +41,7 @@ pub struct ConnectionHandle {
     /// `None` before the handshake, and with `incidentCommands=false`.
     pub(crate) client: Mutex<Option<Arc<Client>>>,
     pub(crate) buffered: Buffered,
+    pub(crate) postponed: PostponedReads,
     pub(crate) restriction: AtomicRestriction,
     /// The end of its own session lease, on the monotonic clock.
     pub(crate) lease_end: AtomicI64,
@@ -64,6 +66,7 @@ impl ConnectionHandle {
             local_port: None,
             client: Mutex::default(),
             buffered: Buffered::default(),
+            postponed: PostponedReads::default(),
             restriction: AtomicRestriction::default(),
             lease_end: AtomicI64::new(UNLIMITED.0),
             outbox: Outbox::default(),

@@ -2,6 +2,7 @@
 
 pub mod handle;
 pub mod order;
+pub(crate) mod postponed;
 pub(crate) mod restriction;
 pub mod sender;
 mod unsent;

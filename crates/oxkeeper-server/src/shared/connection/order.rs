@@ -47,8 +47,6 @@ pub struct Order {
     /// How many of them are reads, and their part of `bytes`.
     reads: usize,
     read_bytes: usize,
-    /// No write in flight is larger.
-    write_bytes_max: usize,
 }
 
 /// A queue that has grown beyond this is freed when it becomes empty.
@@ -85,10 +83,6 @@ impl Order {
         if request.is_read() {
             self.reads += 1;
             self.read_bytes += bytes;
-        } else if self.writes() == 1 {
-            self.write_bytes_max = bytes;
-        } else {
-            self.write_bytes_max = self.write_bytes_max.max(bytes);
         }
     }
 
@@ -118,10 +112,6 @@ impl Order {
     /// How many of them are writes, syncs or the handshake.
     pub(crate) fn writes(&self) -> usize {
         self.in_core.len() - self.reads
-    }
-
-    pub(crate) fn write_bytes_max(&self) -> usize {
-        self.write_bytes_max.min(self.bytes)
     }
 
     pub(crate) fn has_reads(&self) -> bool {

@@ -12,6 +12,7 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::internal::Splices;
 use oxkeeper_types::ConnId;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 
 /// Bounds the time of one send, because the kernel copies as much as fits in the socket's buffer.
@@ -26,7 +27,10 @@ pub struct Sender {
     pub order: Order,
     /// For the pipelined reads in `order`, from the first one on.
     pub(crate) reads: Option<Reservation>,
+    /// The output before the first [gap](super::postponed).
     unsent: Unsent,
+    /// The output after each gap.
+    after_gaps: VecDeque<Unsent>,
     /// The shared buffers of the output that the next [`Sender::send`] gets.
     pub(crate) splices: Splices,
     /// The socket has accepted queued output since this was last cleared.
@@ -53,6 +57,7 @@ impl Sender {
             order,
             reads: None,
             unsent: Unsent::default(),
+            after_gaps: VecDeque::new(),
             splices: Splices::default(),
             has_progressed: false,
             is_blocked: false,
@@ -65,7 +70,7 @@ impl Sender {
     /// Moves the state into a new sender for lending, and leaves this one empty.
     pub fn lend(&mut self) -> Sender {
         assert!(
-            self.unsent.is_empty() && self.failed.is_none(),
+            self.has_sent_all(),
             "cannot lend a sender with unsent output"
         );
         Sender {
@@ -83,19 +88,36 @@ impl Sender {
         }
     }
 
-    /// The number of unsent bytes.
+    /// The number of unsent bytes before the first gap.
     pub fn waiting(&self) -> usize {
         self.unsent.len()
+    }
+
+    #[inline]
+    pub(crate) fn has_gaps(&self) -> bool {
+        !self.after_gaps.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn has_sent_all(&self) -> bool {
+        self.unsent.is_empty() && !self.has_gaps() && self.failed.is_none()
     }
 
     /// Enters the unsent shared buffers in `held`, and measures all unsent output.
     #[inline]
     pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
-        if self.unsent.is_empty() {
-            UnsentMemory::default()
-        } else {
-            self.unsent.count(held, conn)
+        let mut total = UnsentMemory::default();
+        if self.unsent.is_empty() && !self.has_gaps() {
+            return total;
         }
+
+        total.private = self.after_gaps.capacity() * size_of::<Unsent>();
+        for unsent in std::iter::once(&mut self.unsent).chain(&mut self.after_gaps) {
+            let memory = unsent.count(held, conn);
+            total.private += memory.private;
+            total.newly_shared += memory.newly_shared;
+        }
+        total
     }
 
     /// The output that the socket has accepted but not sent.
@@ -120,14 +142,14 @@ impl Sender {
     /// Discards the unsent bytes.
     pub fn forget_unsent(&mut self) {
         self.unsent = Unsent::default();
+        self.after_gaps = VecDeque::new();
     }
 
     /// Writes a turn's output with one system call, and buffers what the socket does not accept.
     pub fn send(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
-        if !self.splices.is_empty() {
+        if !self.splices.is_empty() || self.has_gaps() {
             let is_first = self.unsent.is_empty();
-            self.unsent
-                .push_spliced(out, std::mem::take(&mut self.splices));
+            self.queue_last(out);
             return if is_first { self.send_unsent() } else { Ok(()) };
         }
 
@@ -148,7 +170,39 @@ impl Sender {
         Ok(())
     }
 
-    /// Adds output for [`Sender::send_unsent`].
+    /// Moves a turn's output, with its shared buffers and gaps, to the end of the unsent output.
+    pub(crate) fn queue_last(&mut self, out: &mut Vec<u8>) {
+        let mut start = 0;
+        for (offset, buffer) in std::mem::take(&mut self.splices) {
+            self.last().push(out[start..offset].to_vec());
+            start = offset;
+
+            if buffer.is_empty() {
+                self.after_gaps.push_back(Unsent::default());
+            } else {
+                self.last().push_shared(buffer, None);
+            }
+        }
+
+        self.last().push(out[start..].to_vec());
+        out.clear();
+    }
+
+    fn last(&mut self) -> &mut Unsent {
+        self.after_gaps.back_mut().unwrap_or(&mut self.unsent)
+    }
+
+    /// Lets the output after the first gap follow, once its response has been [queued](Sender::queue).
+    pub(crate) fn close_gap(&mut self) {
+        let later = self.after_gaps.pop_front().expect("there is a gap");
+        self.unsent.append(later);
+
+        if !self.has_gaps() {
+            self.after_gaps = VecDeque::new();
+        }
+    }
+
+    /// Adds output for [`Sender::send_unsent`], before the first gap.
     pub(crate) fn queue(&mut self, bytes: Vec<u8>, splices: Splices) {
         if splices.is_empty() {
             self.unsent.push(bytes)
@@ -187,7 +241,7 @@ impl Sender {
     pub(crate) fn send_borrowed(&mut self, out: &mut Vec<u8>) -> bool {
         self.failed = self.send(out).err();
         out.clear();
-        self.unsent.is_empty() && self.failed.is_none()
+        self.has_sent_all()
     }
 }
 

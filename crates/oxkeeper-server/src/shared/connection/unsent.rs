@@ -79,12 +79,26 @@ impl Unsent {
         let mut start = 0;
         for (offset, buffer) in splices {
             self.push(bytes[start..offset].to_vec());
-            self.len += buffer.len();
-            self.parts.push_back(Part::Shared(buffer, None));
-            self.uncounted += 1;
+            self.push_shared(buffer, None);
             start = offset;
         }
         self.push(bytes[start..].to_vec());
+    }
+
+    pub(crate) fn push_shared(&mut self, buffer: SharedBytes, hold: Option<Hold>) {
+        self.len += buffer.len();
+        self.uncounted += usize::from(hold.is_none());
+        self.parts.push_back(Part::Shared(buffer, hold));
+    }
+
+    /// Nothing of `later` may have been sent.
+    pub(crate) fn append(&mut self, later: Unsent) {
+        for part in later.parts {
+            match part {
+                Part::Private(bytes) => self.push(bytes),
+                Part::Shared(buffer, hold) => self.push_shared(buffer, hold),
+            }
+        }
     }
 
     /// The first `bytes_max` bytes.
@@ -115,8 +129,8 @@ impl Unsent {
     /// Enters the shared buffers in `held`, and measures the queue.
     pub(crate) fn count(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
         let shared = self.parts.iter_mut().rev().filter_map(|part| match part {
-            Part::Shared(bytes, hold) => Some((bytes, hold)),
-            Part::Private(_) => None,
+            Part::Shared(bytes, hold @ None) => Some((bytes, hold)),
+            _ => None,
         });
 
         let mut newly_shared = 0;

@@ -17,8 +17,6 @@ pub(crate) struct Buffered {
     own: AtomicUsize,
     /// Set under the outbox's lock.
     outbox: AtomicUsize,
-    /// Output that the core withholds until a sliced read is complete.
-    backlog: AtomicUsize,
     /// Output that the socket has accepted but not sent.
     in_socket: AtomicUsize,
     /// Since when it has held any, in microseconds.
@@ -40,7 +38,7 @@ impl Buffered {
 
     /// The part of that which can outlast the connection's next turn.
     pub(crate) fn kept(&self) -> usize {
-        self.own.load(Relaxed) + self.backlog.load(Relaxed) + self.in_socket()
+        self.own.load(Relaxed) + self.in_socket()
     }
 
     pub(crate) fn in_socket(&self) -> usize {
@@ -91,10 +89,6 @@ impl Buffered {
         now: impl FnOnce() -> u64,
     ) -> bool {
         self.set(&self.in_socket, Account::Buffers, ledger, bytes, now)
-    }
-
-    pub(crate) fn set_backlog(&self, ledger: &Ledger, bytes: usize, now: impl FnOnce() -> u64) {
-        self.set(&self.backlog, Account::Buffers, ledger, bytes, now);
     }
 
     pub(crate) fn set_outbox(

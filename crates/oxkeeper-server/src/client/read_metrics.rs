@@ -1,20 +1,22 @@
-//! The metrics, traffic samples and slow-request log of the reads that the core serves.
+//! The metrics, traffic samples and slow-request log of pipelined reads.
 //! `Sender::account` adds their latency and packet counts, as it does for writes.
 
-use crate::client::log_refused_read;
-use crate::client::port::ClientPort;
+use super::accounting::log_refused_read;
+use super::port::ClientPort;
+use crate::observability::metrics::IoMetrics;
 use crate::observability::slow_log::{RequestLabel, SlowRequest, path_of};
 use crate::observability::traffic::{Sample, Sampler, sample_path};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
-use oxkeeper_replica::internal::{Response, ServedRead};
+use oxkeeper_replica::internal::PipelinedRead;
+use oxkeeper_replica::read::ReadDone;
 use oxkeeper_replica::{Mode, Submitted};
 use oxkeeper_types::OpCode;
 
 /// The reads of a batch share their clock readings, in microseconds.
 #[derive(Default)]
-pub(super) struct ReadMetrics {
+pub(crate) struct ReadMetrics {
     sampler: Sampler,
     began: u64,
     ended: u64,
@@ -28,6 +30,7 @@ impl ReadMetrics {
     pub(crate) fn begin_batch(
         &mut self,
         port: &ClientPort,
+        metrics: &IoMetrics,
         began: u64,
         reads: usize,
         outputs: usize,
@@ -39,34 +42,30 @@ impl ReadMetrics {
 
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.
         if port.serving.role() != Mode::Standalone {
-            let metrics = &port.metrics.of_core().requests;
-            metrics.read_batch.add(reads as u64);
-            metrics.delayed_read_batch.add(reads as u64);
+            metrics.requests.read_batch.add(reads as u64);
+            metrics.requests.delayed_read_batch.add(reads as u64);
         }
     }
 
     pub(crate) fn record(
         &mut self,
         port: &ClientPort,
+        metrics: &IoMetrics,
         link: &ConnectionHandle,
-        served: &ServedRead,
+        read: &PipelinedRead,
+        (done, bytes): (ReadDone, usize),
     ) {
-        let Response::Complete { done, .. } = &served.response else {
-            return;
-        };
         let Submitted {
             session,
             xid,
             op,
             ref body,
             ..
-        } = served.read.submitted;
-        let bytes = served.response.bytes();
-        let arrived = served.read.arrived.min(self.began);
+        } = read.submitted;
+        let arrived = read.arrived.min(self.began);
         let total = self.ended - arrived;
-        log_refused_read(session, op, *done);
+        log_refused_read(session, op, done);
 
-        let metrics = port.metrics.of_core();
         metrics.responded(bytes);
         metrics.requests.duration.of(op).add(total, 1);
         if port.serving.role() != Mode::Standalone {
