@@ -88,24 +88,22 @@ def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi
     assert server.peak_mib() < 128
 
 
-@pytest.mark.needs("cc")
+@pytest.mark.needs("network")
 def test_multi_reads_that_precede_the_write_that_enlarges_them_are_served(scope):
-    server = start(scope, 256, sync_delay=0)
-    publisher, *clients = connect(server, 201)
+    cluster = Cluster(scope).configure("ooo", "maxSessionTimeout=600000", round_trip=0.2, memory_limit_mib=256)
+    follower, _, leader = cluster.start()
+    publisher = leader.client()
+    clients = in_parallel(lambda _: follower.client(), range(200))
     paths = [f"/{n}" for n in range(60)]
     publisher.pipeline(map(create, paths))
-    reads = [wire.multi(wire.MULTI_READ, map(get, paths[n : n + 15])) for n in range(0, 60, 15)] * 2
+    reads = [wire.multi(wire.MULTI_READ, map(get, paths[n : n + 15])) for n in range(0, 60, 15)]
 
-    # This write occupies the disk, so that the following ones commit together.
-    server.set_sync_delay(2)
-    publisher.send([put("/small", 10)])
-    wait("the first write to arrive", lambda: server.mntr("outstanding_requests"))
-    for client in clients:
-        client.send([put("/small", 10), *reads])
     publisher.send([multi(*(put(path, VALUE) for path in paths))])
+    for client in clients:
+        client.send([(wire.SYNC, "/"), *reads])
 
     equal(results(clients, 1 + len(reads)), {0})
-    assert server.peak_mib() < 256
+    assert follower.peak_mib() < 256
 
 
 def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(scope):
