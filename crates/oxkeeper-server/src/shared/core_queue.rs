@@ -183,11 +183,14 @@ impl CoreQueue {
     /// On return, every packet that had arrived from the leader is queued or processed, unless
     /// the disk's backlog leaves no memory for it. The caller must hold no lock.
     pub fn take_arrived(&self) {
-        let must_help = match &*self.inlet.read().unwrap_or_else(PoisonError::into_inner) {
-            Some((_, inlet)) => inlet.take_arrived(),
-            None => false,
-        };
-        if must_help {
+        // Without the lock: the inlet may wait for the core, and the core for a dial that opens
+        // the next inlet.
+        let inlet = self
+            .inlet
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        if inlet.is_some_and(|(_, inlet)| inlet.take_arrived()) {
             self.help();
         }
     }
