@@ -241,21 +241,23 @@ fn postponed_responses_show_the_tree_at_their_places() {
     const SET_ACL: i32 = 7;
     const MULTI_READ: i32 = 22;
     const GET_EPHEMERALS: i32 = 103;
-    /// Their responses exceed what a connection may have unsent.
-    const FILLERS: usize = 500;
+    /// Their responses exceed the buffers.
+    const FILLERS: usize = 600;
 
-    let (fixture, mut client) = Fixture::start(b"");
+    let (fixture, mut client) = Fixture::with_memory(60, b"");
     let name = |round: u8| format!("{round}").repeat(3000);
     let part_header = |op, is_last: bool| [int(op), vec![is_last.into()], int(-1)].concat();
+    let multi_read = |parts: usize| {
+        let part = [part_header(4, false), text("/a"), vec![0]].concat();
+        request(
+            2,
+            MULTI_READ,
+            &[part.repeat(parts), part_header(-1, true)].concat(),
+        )
+    };
     let round = |n: u8| {
         let acl = [int(2), world_acl(31)[4..].to_vec(), int(1), text("digest")].concat();
         let acl = [acl, text(&format!("{}:x", name(n)))].concat();
-        let parts = [
-            part_header(4, false),
-            text("/a"),
-            vec![0],
-            part_header(-1, true),
-        ];
         [
             set(1, "/a", name(n).repeat(5).as_bytes()),
             request(1, SET_ACL, &[text("/a"), acl, int(-1)].concat()),
@@ -264,14 +266,14 @@ fn postponed_responses_show_the_tree_at_their_places() {
             request(2, GET_ACL, &text("/a")),
             request(2, GET_CHILDREN, &[text("/a"), vec![0]].concat()),
             request(2, GET_EPHEMERALS, &text("/")),
-            request(2, MULTI_READ, &parts.concat()),
+            multi_read(1),
         ]
         .concat()
     };
 
     let requests = [
         set(1, "/a", &[7; 15_000]),
-        get(2, "/a", false).repeat(FILLERS),
+        multi_read(3).repeat(FILLERS),
         round(1),
         round(2),
         set(1, "/a", b""),
@@ -280,7 +282,7 @@ fn postponed_responses_show_the_tree_at_their_places() {
     eventually("the writes to end", || fixture.in_flight() == 0);
 
     receive(&mut client, 1, 0);
-    (0..FILLERS).for_each(|_| assert_eq!(receive(&mut client, 2, 0)[4..15_004], [7; 15_000]));
+    (0..FILLERS).for_each(|_| assert_eq!(receive(&mut client, 2, 0)[13..15_013], [7; 15_000]));
     for n in [1, 2] {
         (0..3).for_each(|_| drop(receive(&mut client, 1, 0)));
         for kind in 0..5 {

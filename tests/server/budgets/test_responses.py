@@ -112,9 +112,12 @@ def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(sco
     paths = [f"/{n}" for n in range(160)]
     writer.pipeline(create(path, 500_000) for path in paths)
 
-    send_together(server, [idle], lambda _: [put("/small", VALUE), *[get("/small")] * 900])
+    send_together(server, [idle], lambda _: [put("/small", VALUE), *[wire.multi(wire.MULTI_READ, [get("/small")] * 9)] * 500])
     for _ in range(2):
         writer.pipeline(put(path, 500_000) for path in paths)
+
+    # A view is abandoned only after writers have waited for it in vain.
+    assert "abandoning" not in server.log.read_text()
     assert server.peak_mib() < 128
 
 

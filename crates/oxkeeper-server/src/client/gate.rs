@@ -20,8 +20,8 @@ use oxkeeper_types::{Millis, OpCode};
 /// Less output than this is about to be sent, and is not worth counting.
 pub(crate) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
 
-/// A read that has waited for this long closes stuck clients, and goes ahead of newer reads.
-pub(super) const OVERDUE: Millis = Millis(1000);
+/// A read that has waited for this long goes ahead of newer reads.
+const OVERDUE: Millis = Millis(1000);
 
 /// What a request needs from the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +51,12 @@ pub(super) enum Decision {
 /// The longest wait that the server imposes on a request of a session with this timeout.
 pub(super) fn wait_max(timeout: Millis) -> Millis {
     Millis(timeout.0 / 6)
+}
+
+/// From when a request that waits for buffers closes stuck clients. That is before its wait can end
+/// without room, or every later request would wait as long.
+pub(super) fn patience(timeout: Millis) -> Millis {
+    Millis(OVERDUE.min(wait_max(timeout)).0 / 2)
 }
 
 /// What every request depends on.
@@ -91,8 +97,6 @@ pub(super) struct Read {
     /// The client has stopped reading while it cannot send, as kazoo does. It is then waiting for
     /// the server, which has no memory left to read its input ahead.
     pub is_client_blocked: bool,
-    /// The read is postponed, and its view of the tree takes memory that writes may soon need.
-    pub keeps_old_nodes: bool,
     pub are_buffers_half_full: bool,
     pub are_buffers_nearly_full: bool,
     pub waited: Millis,
@@ -108,17 +112,48 @@ impl Read {
 
     pub(super) fn wait(self) -> Option<Wait> {
         let is_short = self.are_buffers_half_full;
-        let has_much_unsent =
-            self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short;
-        if has_much_unsent {
-            let cannot_wait =
-                self.is_client_blocked || self.keeps_old_nodes && !self.are_buffers_nearly_full;
-            return (!cannot_wait).then_some(Wait::Output);
+        if self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short {
+            return (!self.is_client_blocked).then_some(Wait::Output);
         }
 
         let is_overdue =
             self.waited >= self.wait_max || self.waited >= OVERDUE && !self.are_buffers_nearly_full;
         (self.is_large && is_short && !is_overdue).then_some(Wait::Buffers)
+    }
+}
+
+/// What a postponed response depends on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Postponed {
+    /// Its `unsent` is the output before the gap.
+    pub read: Read,
+    /// The output after the gap takes more memory than the response, and is freed only through it.
+    pub frees_memory: bool,
+    /// The old nodes that views keep have begun to take much memory.
+    pub are_views_costly: bool,
+    /// The buffers have room for all of the connection's postponed responses.
+    pub has_room_for_all: bool,
+    /// The old nodes take so much that writers must wait.
+    pub do_views_pause_writers: bool,
+}
+
+impl Postponed {
+    pub(super) fn wait(self) -> Option<Wait> {
+        // It has passed the gate once, so it goes ahead of newer reads.
+        let read = Read {
+            is_large: self.read.is_large && !self.frees_memory,
+            waited: self.read.waited.max(OVERDUE),
+            ..self.read
+        };
+
+        let ends_its_view = self.are_views_costly && self.has_room_for_all;
+        read.wait().filter(|_| !ends_its_view)
+    }
+
+    /// Whether there is room neither for the response nor for its view, while the client has output
+    /// to read.
+    pub(super) fn evicts(self) -> bool {
+        self.do_views_pause_writers && self.wait() == Some(Wait::Output)
     }
 }
 

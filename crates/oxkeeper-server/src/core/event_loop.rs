@@ -507,6 +507,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         (locked, applied)
     }
 
+    /// The next apply would do that too, but writers may be waiting for this memory.
+    #[cold]
+    fn drop_unused_views(&mut self) {
+        let serving = self.share.serving.clone();
+        let mut state = serving.handover.write();
+        self.share.port.views.preserve(&mut state.tree);
+
+        let memory = &self.share.queue.memory;
+        let now = self.round_began;
+        self.budgets
+            .measure(memory, &state.tree, &mut lock(&serving.watches), now);
+        drop(state);
+
+        self.review_snapshot_pause(now);
+        self.dispatch();
+    }
+
     /// Pauses or resumes writers, by the memory of the nodes that are saved for snapshots.
     fn review_snapshot_pause(&mut self, now: Millis) {
         let CoreQueue {
@@ -688,6 +705,10 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
         }
         if self.share.queue.supervisor.is_halted() {
             return true;
+        }
+
+        if self.share.queue.memory.saved() > 0 && self.share.port.views.has_unused() {
+            self.drop_unused_views();
         }
 
         for event in self.effects.signals.failover_events.drain(..) {

@@ -39,6 +39,11 @@ impl Views {
         }
     }
 
+    /// Whether [`Views::preserve`] would drop one.
+    pub(crate) fn has_unused(&self) -> bool {
+        !lock(&self.0).unused.is_empty()
+    }
+
     /// For the core, each time it takes the write lock.
     pub(crate) fn preserve(&self, tree: &mut Tree) {
         let mut pins = lock(&self.0);

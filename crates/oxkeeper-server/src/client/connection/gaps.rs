@@ -4,18 +4,22 @@
 //! Meanwhile the connection's writes continue, and its further reads wait.
 
 use super::Connection;
+use crate::client::buffers::with_slack;
 use crate::client::end::End;
 use crate::client::gap::{Gap, Stage};
-use crate::client::gate::{Read, SMALL_OUTPUT_BYTES, wait_max};
+use crate::client::gate::{Postponed, SMALL_OUTPUT_BYTES, wait_max};
 use crate::client::large_read::LargeReads;
 use crate::client::port::ClientPort;
 use crate::client::restriction::{deny_watch, is_watch_denied};
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::postponed::PostponedRead;
+use crate::shared::connection::restriction::Restriction;
 use crate::shared::server_state::LockedWatches;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
+use oxkeeper_proto::internal::WritePause;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::read::Slice;
 
@@ -49,12 +53,17 @@ impl Connection {
             if let Err(reason) = self.admit_gap(port, &mut scratch.large_reads, &mut gap, micros) {
                 self.wait_at_gap(port, scratch, &mut gap, reason, to_millis(micros));
                 self.reads.gap = Some(gap);
-                return;
+                break;
             }
 
             gap.wait = None;
             work += gap.postponed.known_bytes.unwrap_or(port.turn_work_max);
             self.advance_gap(port, scratch, gap);
+        }
+
+        if work > 0 && port.core.memory.should_free_saved() {
+            // The core frees the views in its next round, which waiting writers do not cause.
+            scratch.submitted.push(Event::Tick.into());
         }
     }
 
@@ -74,11 +83,21 @@ impl Connection {
         }
 
         let bytes = gap.postponed.known_bytes.unwrap_or(usize::MAX);
-        let read = Read {
-            keeps_old_nodes: port.core.memory.should_free_saved(),
-            ..self.read_facts(port, bytes > SMALL_OUTPUT_BYTES, waited)
+        let memory = &port.core.memory;
+        let after_gap = self.output.sender.bytes_after_gaps() + self.link.postponed.bytes();
+        let response_bytes = self.link.postponed.response_bytes().max(port.turn_work_max);
+        let postponed = Postponed {
+            read: self.read_facts(port, bytes > SMALL_OUTPUT_BYTES, waited),
+            frees_memory: after_gap > bytes.min(port.turn_work_max),
+            are_views_costly: memory.should_free_saved(),
+            has_room_for_all: memory.buffers() + response_bytes as u64
+                <= with_slack(memory.buffers_max()),
+            do_views_pause_writers: memory.pause_for_saved() != WritePause::None,
         };
-        read.wait().map_or(Ok(()), Err)?;
+        if postponed.evicts() {
+            port.restrict(&self.link, Restriction::Evicted);
+        }
+        postponed.wait().map_or(Ok(()), Err)?;
 
         if bytes > port.turn_work_max {
             if !queue.try_begin(self.link.conn, gap.stage == Stage::Queued) {

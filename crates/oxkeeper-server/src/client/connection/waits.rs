@@ -5,7 +5,7 @@ use super::Connection;
 use crate::client::end::{End, Stop};
 use crate::client::gap::Gap;
 use crate::client::gate::{
-    Basics, Decision, Demand, OVERDUE, Outstanding, Pipeline, Read, Write, wait_max,
+    Basics, Decision, Demand, Outstanding, Pipeline, Read, Write, patience, wait_max,
 };
 use crate::client::input::READ_BYTES_MIN;
 use crate::client::port::ClientPort;
@@ -146,7 +146,6 @@ impl Connection {
             is_large,
             unsent: self.output.sender.waiting(),
             is_client_blocked: self.flow.is_input_full && self.is_client_blocked(port),
-            keeps_old_nodes: false,
             are_buffers_half_full: memory.are_buffers_half_full(),
             are_buffers_nearly_full: memory.are_buffers_nearly_full(),
             waited,
@@ -307,7 +306,7 @@ impl Connection {
         now: Millis,
     ) {
         self.touch(scratch);
-        if waited >= OVERDUE.min(Millis(wait_max(self.link.timeout()).0 / 2)) {
+        if waited >= patience(self.link.timeout()) {
             port.evict_stuck();
         }
         self.flow

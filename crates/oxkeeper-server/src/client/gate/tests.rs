@@ -122,6 +122,81 @@ fn pipelines_that_refill_their_own_room_reach_equal_shares() {
 }
 
 #[test]
+fn stuck_clients_are_closed_before_a_wait_for_buffers_ends() {
+    for timeout in [600, 4000, 12_000, 30_000, 600_000].map(Millis) {
+        let read = Read {
+            is_large: true,
+            are_buffers_half_full: true,
+            waited: patience(timeout),
+            wait_max: wait_max(timeout),
+            ..Read::default()
+        };
+        assert_eq!(read.wait(), Some(Wait::Buffers), "{timeout:?}");
+    }
+}
+
+#[test]
+fn a_postponed_response_waits_for_its_client_while_its_view_has_room() {
+    let nearly_full = Postponed {
+        read: Read {
+            is_large: true,
+            are_buffers_half_full: true,
+            are_buffers_nearly_full: true,
+            wait_max: Millis(5000),
+            ..Read::default()
+        },
+        ..Postponed::default()
+    };
+    let behind = Postponed {
+        read: Read {
+            unsent: usize::MAX,
+            ..nearly_full.read
+        },
+        ..nearly_full
+    };
+    let decide = |postponed: Postponed| (postponed.wait(), postponed.evicts());
+    let [output, buffers] = [Wait::Output, Wait::Buffers].map(|reason| (Some(reason), false));
+    let proceed = (None, false);
+
+    check(
+        nearly_full,
+        decide,
+        &[
+            ("nearly full", |_| {}, buffers),
+            (
+                "half full",
+                |p| p.read.are_buffers_nearly_full = false,
+                proceed,
+            ),
+            ("frees memory", |p| p.frees_memory = true, proceed),
+            ("deadline", |p| p.read.waited = p.read.wait_max, proceed),
+            ("pause", |p| p.do_views_pause_writers = true, buffers),
+        ],
+    );
+    check(
+        behind,
+        decide,
+        &[
+            ("behind", |_| {}, output),
+            ("frees memory", |p| p.frees_memory = true, output),
+            ("blocked", |p| p.read.is_client_blocked = true, proceed),
+            ("room", |p| p.has_room_for_all = true, output),
+            ("costly", |p| p.are_views_costly = true, output),
+            (
+                "costly with room",
+                |p| (p.are_views_costly, p.has_room_for_all) = (true, true),
+                proceed,
+            ),
+            (
+                "pause",
+                |p| p.do_views_pause_writers = true,
+                (Some(Wait::Output), true),
+            ),
+        ],
+    );
+}
+
+#[test]
 fn a_read_waits_for_its_client_or_for_buffers() {
     let large_while_short = Read {
         is_large: true,
@@ -150,19 +225,6 @@ fn a_read_waits_for_its_client_or_for_buffers() {
                 None,
             ),
             ("some unsent", |r| r.unsent = SMALL_OUTPUT_BYTES + 1, output),
-            (
-                "old nodes",
-                |r| (r.unsent, r.keeps_old_nodes) = (usize::MAX, true),
-                None,
-            ),
-            (
-                "old nodes without room",
-                |r| {
-                    (r.unsent, r.keeps_old_nodes) = (usize::MAX, true);
-                    r.are_buffers_nearly_full = true;
-                },
-                output,
-            ),
             (
                 "some unsent with room",
                 |r| (r.unsent, r.are_buffers_half_full) = (OUTBOX_BYTES_HIGH, false),

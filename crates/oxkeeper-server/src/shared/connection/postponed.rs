@@ -32,6 +32,8 @@ pub(crate) struct PostponedReads {
     queue: Mutex<VecDeque<PostponedRead>>,
     /// Includes a read that has been taken, until it is finished.
     bytes: AtomicUsize,
+    /// The same for their [known](PostponedRead::known_bytes) responses.
+    response_bytes: AtomicUsize,
 }
 
 impl PostponedReads {
@@ -40,7 +42,13 @@ impl PostponedReads {
         self.bytes.load(Relaxed)
     }
 
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.response_bytes.load(Relaxed)
+    }
+
     pub(crate) fn push(&self, read: PostponedRead) {
+        self.response_bytes
+            .fetch_add(read.known_bytes.unwrap_or(0), Relaxed);
         self.bytes.fetch_add(read.bytes(), Relaxed);
         lock(&self.queue).push_back(read);
     }
@@ -55,6 +63,8 @@ impl PostponedReads {
     }
 
     pub(crate) fn finish(&self, read: PostponedRead) {
+        self.response_bytes
+            .fetch_sub(read.known_bytes.unwrap_or(0), Relaxed);
         self.bytes.fetch_sub(read.bytes(), Relaxed);
     }
 

@@ -98,6 +98,10 @@ impl Sender {
         !self.after_gaps.is_empty()
     }
 
+    pub(crate) fn bytes_after_gaps(&self) -> usize {
+        self.after_gaps.iter().map(Unsent::len).sum()
+    }
+
     #[inline]
     pub(crate) fn has_sent_all(&self) -> bool {
         self.unsent.is_empty() && !self.has_gaps() && self.failed.is_none()

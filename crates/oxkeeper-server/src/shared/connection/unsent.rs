@@ -64,6 +64,11 @@ impl Unsent {
         match self.parts.back_mut() {
             Some(Part::Private(last)) if last.len() + bytes.len() <= COPIED_BYTES_MAX => {
                 self.private_bytes -= last.capacity();
+                // Doubling beyond the maximum would waste up to half of the buffers.
+                let len = last.len() + bytes.len();
+                if len > last.capacity() {
+                    last.reserve_exact(len.next_power_of_two() - last.len());
+                }
                 last.extend_from_slice(&bytes);
                 self.private_bytes += last.capacity();
             }
