@@ -155,6 +155,14 @@ impl AclCache {
                 .is_some()
     }
 
+    /// One user's part of a list's memory.
+    pub(crate) fn share_bytes(&self, index: AclIndex) -> usize {
+        let users = self.entries[index.0 as usize].users;
+        acl_bytes(self.list(index))
+            .checked_div(users as usize)
+            .unwrap_or(0)
+    }
+
     /// The memory of all lists.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes

@@ -88,6 +88,38 @@ fn views_share_what_a_change_saves() {
     assert_eq!(saved_for(100), saved_for(1));
 }
 
+#[test]
+fn a_replaced_acl_counts_while_a_view_keeps_it() {
+    let saved_with = |acl: u8| {
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        let create = Op::Create {
+            path: "/a".into(),
+            kind: 0,
+            data: None,
+            acl,
+        };
+        step(&mut tree, &mut model, 1, &create, 1, false);
+
+        let list_bytes = tree.acls.bytes() as u64;
+        tree.keep_views(&[tree.view_id()]);
+        step(
+            &mut tree,
+            &mut model,
+            1,
+            &Op::SetAcl("/a".into(), 0),
+            2,
+            false,
+        );
+        (tree.memory().saved, list_bytes)
+    };
+
+    let (open, _) = saved_with(0);
+    let (saved, list_bytes) = saved_with(2);
+    assert!(list_bytes > 0);
+    assert_eq!(saved, open + list_bytes);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         failure_persistence: None,

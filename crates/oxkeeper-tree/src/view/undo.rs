@@ -41,6 +41,8 @@ pub(super) struct SavedNode {
     pub(super) record: Record,
     pub(super) extension: Option<Extension>,
     pub(super) acl: AclList,
+    /// Its part of that list, which may outlive its place in the tree.
+    pub(super) acl_bytes: usize,
 }
 
 impl Undo {
@@ -179,8 +181,8 @@ impl Undo {
 }
 
 fn saved_bytes(node: &Option<SavedNode>) -> usize {
-    let content = node.as_ref().map(|node| &node.record.content);
-    ENTRY_BYTES + content.map_or(0, content_bytes)
+    let bytes_of = |node: &SavedNode| content_bytes(&node.record.content) + node.acl_bytes;
+    ENTRY_BYTES + node.as_ref().map_or(0, bytes_of)
 }
 
 /// The name is kept twice.
