@@ -278,6 +278,7 @@ impl Connection {
             );
         }
 
+        self.review_blockage(port);
         if self.output.sender.has_gaps() {
             self.fill_gaps(port, scratch);
         }

@@ -1,5 +1,6 @@
 //! A connection's part of the flow control: what its next request waits for, and since when.
 
+use super::blockage::Blockage;
 use super::gate::Queue;
 use super::pacing::Pacing;
 use super::scratch::Buffers;
@@ -35,8 +36,7 @@ pub(super) struct Flow {
     /// Since when, in microseconds, the next request has been complete but unable to start.
     pub blocked_since: Option<u64>,
     pub pacing: Pacing,
-    /// The last wait found no memory to read the connection's input ahead.
-    pub is_input_full: bool,
+    pub blockage: Blockage,
     /// A leaky bucket of the bytes of its writes, as of `written_at`.
     written_bytes: usize,
     written_at: Millis,

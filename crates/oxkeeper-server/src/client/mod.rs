@@ -7,6 +7,7 @@ pub mod accept;
 mod accounting;
 mod activity;
 pub mod admission;
+mod blockage;
 mod buffers;
 pub mod connection;
 mod descriptor_budget;

@@ -61,6 +61,9 @@ impl Connection {
             self.advance_gap(port, scratch, gap);
         }
 
+        if self.link.restriction.is_set() {
+            self.enforce_restriction(port);
+        }
         if work > 0 && port.core.memory.should_free_saved() {
             // The core frees the views in its next round, which waiting writers do not cause.
             scratch.submitted.push(Event::Tick.into());

@@ -145,7 +145,7 @@ impl Connection {
         Read {
             is_large,
             unsent: self.output.sender.waiting(),
-            is_client_blocked: self.flow.is_input_full && self.is_client_blocked(port),
+            is_client_blocked: self.flow.blockage.is_blocked(),
             are_buffers_half_full: memory.are_buffers_half_full(),
             are_buffers_nearly_full: memory.are_buffers_nearly_full(),
             waited,
@@ -153,11 +153,19 @@ impl Connection {
         }
     }
 
-    #[cold]
-    fn is_client_blocked(&self, port: &ClientPort) -> bool {
-        let micros = wait_max(self.link.timeout()).0.unsigned_abs() * 1000;
-        let now = port.serving.clock.micros();
-        self.link.buffered.is_idle_for(micros, now) && self.output.sender.socket.arrived() > 0
+    #[inline]
+    pub(super) fn review_blockage(&mut self, port: &ClientPort) {
+        let sender = &self.output.sender;
+        let is_stalled_for = |time: Millis| {
+            let now = port.serving.clock.micros();
+            self.link
+                .buffered
+                .is_idle_for(time.0.unsigned_abs() * 1000, now)
+                && sender.socket.arrived() > 0
+        };
+        self.flow
+            .blockage
+            .review(sender.waiting() > 0, || self.link.timeout(), is_stalled_for);
     }
 
     #[inline]
@@ -358,7 +366,7 @@ impl Connection {
         let ahead = self
             .input
             .read_ahead(&self.output.sender.socket, room, port.turn_work_max);
-        self.flow.is_input_full = ahead.is_full;
+        self.flow.blockage.is_input_full = ahead.is_full;
         self.turn.is_interrupted |= ahead.has_more;
         if ahead.bytes > 0 {
             self.activity.on_read();
