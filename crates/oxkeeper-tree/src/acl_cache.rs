@@ -116,17 +116,17 @@ impl AclCache {
         }
     }
 
-    /// Decrements the reference count, and frees the entry at zero.
-    pub(crate) fn release(&mut self, index: AclIndex) {
+    /// Decrements the reference count, and frees the entry at zero, whose list it then returns.
+    pub(crate) fn release(&mut self, index: AclIndex) -> Option<AclList> {
         if index == OPEN {
-            return;
+            return None;
         }
 
         let entry = &mut self.entries[index.0 as usize];
         assert!(entry.users > 0, "ACL {index:?} is released without a user");
         entry.users -= 1;
         if entry.users > 0 {
-            return;
+            return None;
         }
 
         let list = entry.list.take().expect("an ACL with users has a list");
@@ -138,6 +138,7 @@ impl AclCache {
         }
         self.free.push(index.0);
         self.last = OPEN;
+        Some(list)
     }
 
     /// All lists but the open one, in the order of their indices.
@@ -153,14 +154,6 @@ impl AclCache {
                 .by_list
                 .find(self.state.hash_one(acl), is_equal)
                 .is_some()
-    }
-
-    /// One user's part of a list's memory.
-    pub(crate) fn share_bytes(&self, index: AclIndex) -> usize {
-        let users = self.entries[index.0 as usize].users;
-        acl_bytes(self.list(index))
-            .checked_div(users as usize)
-            .unwrap_or(0)
     }
 
     /// The memory of all lists.

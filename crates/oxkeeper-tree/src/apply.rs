@@ -327,7 +327,7 @@ impl Tree {
         let new = self.acls.intern(acl);
         self.change(id, path, |tree| {
             let old = std::mem::replace(&mut tree.record_mut(id).acl, new);
-            tree.acls.release(old);
+            tree.release_acl(old);
             if let Some(version) = version {
                 tree.extension_mut(id).aversion = version;
             }

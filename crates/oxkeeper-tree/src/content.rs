@@ -149,6 +149,11 @@ impl Content {
         Some(SharedBytes::clone(&own))
     }
 
+    /// The data, if it has its own allocation.
+    pub(crate) fn separate_data(&self) -> Option<&[u8]> {
+        self.data().filter(|data| data.len() >= SEPARATE_BYTES_MIN)
+    }
+
     pub(crate) fn name(&self) -> &str {
         // SAFETY: the first `name_len` bytes were copied from a `&str` and are never changed.
         unsafe {
@@ -292,13 +297,14 @@ pub(crate) fn content_bytes(content: &Content) -> usize {
     let head = content.name().len() + size_of::<Modified>();
     match content.data_len() {
         data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
-        // The rest of a large block is never written, so it does not become resident.
-        data => {
-            block_bytes(head)
-                + SHARING_BYTES
-                + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES))
-        }
+        data => block_bytes(head) + separate_bytes(data),
     }
+}
+
+/// The part of [`content_bytes`] that clones share, for data from [`SEPARATE_BYTES_MIN`].
+pub(crate) fn separate_bytes(data_len: usize) -> usize {
+    // The rest of a large block is never written, so it does not become resident.
+    SHARING_BYTES + block_bytes(data_len).min(data_len.next_multiple_of(OS_PAGE_BYTES))
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ impl Tree {
 
         match path.rsplit_once('/') {
             None => self.insert_root(data, acl, stat),
-            Some(_) if self.contains(path) => self.acls.release(acl),
+            Some(_) if self.contains(path) => drop(self.acls.release(acl)),
             Some((parent_path, name)) => {
                 let parent = self
                     .lookup(parent_path)

@@ -347,6 +347,7 @@ impl Tree {
         if is_resized {
             self.content_bytes -= content_bytes(&node.content);
         }
+        self.views.note_dropped_data(&node.content);
         node.content.set(modified.or(node.content.modified()), data);
         if is_resized {
             self.content_bytes += content_bytes(&node.content);
@@ -466,8 +467,15 @@ impl Tree {
         if let Some(slot) = record.link.extension() {
             self.extensions.remove(slot);
         }
-        self.acls.release(record.acl);
+        self.views.note_dropped_data(&record.content);
+        self.release_acl(record.acl);
         record
+    }
+
+    pub(crate) fn release_acl(&mut self, index: AclIndex) {
+        if let Some(list) = self.acls.release(index) {
+            self.views.note_dropped_acl(&list);
+        }
     }
 
     /// Appends to the ring of the parent's children.

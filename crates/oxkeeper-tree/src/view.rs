@@ -136,7 +136,6 @@ impl Tree {
                 record: record.clone(),
                 extension: extension.map(|slot| self.extensions.get(slot).clone()),
                 acl: self.acls.list(record.acl).clone(),
-                acl_bytes: self.acls.share_bytes(record.acl),
             })
         });
     }

@@ -486,11 +486,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             now.monotonic,
         );
 
-        while self.share.queue.memory.has_saved_too_much() {
+        if self.share.queue.memory.has_saved_too_much() {
             tracing::warn!(
                 "abandoning a snapshot or a large read: memory is short, and it does not keep up \
                  with the writes"
             );
+        }
+        while self.share.queue.memory.has_saved_too_much() {
             state.tree.abandon_largest_reader();
             self.budgets.measure(
                 &self.share.queue.memory,

@@ -89,35 +89,53 @@ fn views_share_what_a_change_saves() {
 }
 
 #[test]
-fn a_replaced_acl_counts_while_a_view_keeps_it() {
-    let saved_with = |acl: u8| {
-        let mut tree = Tree::new(options());
-        let mut model = Model::new();
-        let create = Op::Create {
-            path: "/a".into(),
-            kind: 0,
-            data: None,
-            acl,
-        };
-        step(&mut tree, &mut model, 1, &create, 1, false);
-
-        let list_bytes = tree.acls.bytes() as u64;
-        tree.keep_views(&[tree.view_id()]);
-        step(
-            &mut tree,
-            &mut model,
-            1,
-            &Op::SetAcl("/a".into(), 0),
-            2,
-            false,
-        );
-        (tree.memory().saved, list_bytes)
+fn a_large_value_or_an_acl_counts_once_and_only_after_the_tree_has_dropped_it() {
+    const VALUE_BYTES: u64 = 1 << 20;
+    let create = |path: String, data, acl| Op::Create {
+        path,
+        kind: 0,
+        data,
+        acl,
     };
 
-    let (open, _) = saved_with(0);
-    let (saved, list_bytes) = saved_with(2);
-    assert!(list_bytes > 0);
-    assert_eq!(saved, open + list_bytes);
+    let mut tree = Tree::new(options());
+    let mut model = Model::new();
+    let mut zxid = 0;
+    let mut apply = |tree: &mut Tree, op: Op| {
+        zxid += 1;
+        step(tree, &mut model, 1, &op, zxid, false);
+        tree.memory().saved
+    };
+
+    let others_bytes = tree.acls.bytes();
+    apply(
+        &mut tree,
+        create("/a".into(), Some(vec![0; VALUE_BYTES as usize]), 2),
+    );
+    let list_bytes = (tree.acls.bytes() - others_bytes) as u64;
+
+    let mut used = Vec::new();
+    let mut saved = 0;
+    for n in 0..10 {
+        used.push(tree.view_id());
+        tree.keep_views(&used);
+        saved = apply(&mut tree, create(format!("/a/{n}"), None, 0));
+    }
+    assert!(saved < VALUE_BYTES / 10, "{saved}");
+
+    assert_eq!(
+        apply(&mut tree, Op::SetAcl("/a".into(), 0)),
+        saved + list_bytes
+    );
+    assert_eq!(
+        apply(&mut tree, Op::SetData("/a".into(), None)) / VALUE_BYTES,
+        1
+    );
+
+    tree.keep_views(&used[..1]);
+    assert_eq!(tree.memory().saved / VALUE_BYTES, 1);
+    tree.keep_views(&[]);
+    assert_eq!(tree.memory().saved, 0);
 }
 
 proptest! {
@@ -177,5 +195,10 @@ proptest! {
             }
             assert_eq!(list(view, cursor), owned);
         }
+
+        used.push(tree.view_id());
+        tree.keep_views(&used);
+        tree.keep_views(&used[used.len() - 1..]);
+        assert_eq!(tree.memory().saved, 0);
     }
 }

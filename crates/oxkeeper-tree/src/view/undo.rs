@@ -3,8 +3,9 @@
 //! A change is recorded once, under the newest view, however many views there are. A view finds its
 //! state in the first record under itself or a later view.
 
-use crate::content::content_bytes;
+use crate::content::{Content, content_bytes, separate_bytes};
 use crate::node::{Extension, NodeId, Record};
+use crate::sizes::acl_bytes;
 use oxkeeper_types::AclList;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,6 +28,15 @@ pub(crate) struct Undo {
     nodes: BTreeMap<(u32, ViewId), Option<SavedNode>>,
     /// The nodes that the index no longer has.
     deleted: BTreeMap<(Child, ViewId), NodeId>,
+    /// The large values and the ACLs of `nodes`, by address.
+    shared: BTreeMap<usize, Shared>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Shared {
+    holders: usize,
+    /// Zero while the tree has it too.
     bytes: usize,
 }
 
@@ -41,8 +51,20 @@ pub(super) struct SavedNode {
     pub(super) record: Record,
     pub(super) extension: Option<Extension>,
     pub(super) acl: AclList,
-    /// Its part of that list, which may outlive its place in the tree.
-    pub(super) acl_bytes: usize,
+}
+
+impl SavedNode {
+    /// Without what it shares.
+    fn bytes(&self) -> usize {
+        let content = &self.record.content;
+        let separate = content.separate_data();
+        content_bytes(content) - separate.map_or(0, |data| separate_bytes(data.len()))
+    }
+
+    fn shared_addresses(&self) -> impl Iterator<Item = usize> {
+        let data = self.record.content.separate_data().map(address);
+        data.into_iter().chain([address(&self.acl)])
+    }
 }
 
 impl Undo {
@@ -51,6 +73,7 @@ impl Undo {
             views: BTreeMap::new(),
             nodes: BTreeMap::new(),
             deleted: BTreeMap::new(),
+            shared: BTreeMap::new(),
             bytes: 0,
         }
     }
@@ -107,15 +130,57 @@ impl Undo {
 
     /// Records what the slot holds, unless it has already changed since the newest view began.
     pub(super) fn save(&mut self, slot: u32, node: impl FnOnce() -> Option<SavedNode>) {
-        if let Some(&newest) = self.views.keys().next_back() {
-            self.save_under(newest, slot, node);
+        let Some((&newest, recorded)) = self.views.iter_mut().next_back() else {
+            return;
+        };
+        let Entry::Vacant(entry) = self.nodes.entry((slot, newest)) else {
+            return;
+        };
+
+        recorded.nodes.push(slot);
+        self.bytes += ENTRY_BYTES;
+        if let Some(node) = entry.insert(node()) {
+            self.bytes += node.bytes();
+            for address in node.shared_addresses() {
+                self.shared.entry(address).or_default().holders += 1;
+            }
         }
     }
 
-    fn save_under(&mut self, view: ViewId, slot: u32, node: impl FnOnce() -> Option<SavedNode>) {
-        if let Entry::Vacant(entry) = self.nodes.entry((slot, view)) {
-            self.bytes += saved_bytes(entry.insert(node()));
-            self.recorded(view).nodes.push(slot);
+    /// Call this when the tree stops using the content's data.
+    #[inline]
+    pub(crate) fn note_dropped_data(&mut self, content: &Content) {
+        if self.has_views()
+            && let Some(data) = content.separate_data()
+        {
+            self.count_if_kept(address(data), separate_bytes(data.len()));
+        }
+    }
+
+    /// Call this when no node of the tree has the list any more.
+    pub(crate) fn note_dropped_acl(&mut self, list: &AclList) {
+        self.count_if_kept(address(list), acl_bytes(list));
+    }
+
+    fn count_if_kept(&mut self, address: usize, bytes: usize) {
+        if let Some(shared) = self.shared.get_mut(&address) {
+            shared.bytes += bytes;
+            self.bytes += bytes;
+        }
+    }
+
+    fn forget(&mut self, node: Option<SavedNode>) {
+        self.bytes -= ENTRY_BYTES;
+        let Some(node) = node else { return };
+
+        self.bytes -= node.bytes();
+        for address in node.shared_addresses() {
+            let shared = self.shared.get_mut(&address).expect("it is held");
+            shared.holders -= 1;
+            if shared.holders == 0 {
+                self.bytes -= shared.bytes;
+                self.shared.remove(&address);
+            }
         }
     }
 
@@ -157,9 +222,12 @@ impl Undo {
         let previous = self.views.range(..view).next_back().map(|(id, _)| *id);
         for slot in recorded.nodes {
             let node = self.nodes.remove(&(slot, view)).expect("it is recorded");
-            self.bytes -= saved_bytes(&node);
-            if let Some(previous) = previous {
-                self.save_under(previous, slot, || node);
+            match previous.filter(|previous| !self.nodes.contains_key(&(slot, *previous))) {
+                Some(previous) => {
+                    self.nodes.insert((slot, previous), node);
+                    self.recorded(previous).nodes.push(slot);
+                }
+                None => self.forget(node),
             }
         }
 
@@ -180,9 +248,8 @@ impl Undo {
     }
 }
 
-fn saved_bytes(node: &Option<SavedNode>) -> usize {
-    let bytes_of = |node: &SavedNode| content_bytes(&node.record.content) + node.acl_bytes;
-    ENTRY_BYTES + node.as_ref().map_or(0, bytes_of)
+fn address<T>(items: &[T]) -> usize {
+    items.as_ptr().addr()
 }
 
 /// The name is kept twice.
