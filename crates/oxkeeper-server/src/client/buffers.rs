@@ -192,7 +192,7 @@ impl ClientPort {
 }
 
 /// Where an eviction stops, so that the next request does not repeat its scan.
-pub(super) fn with_slack(bytes_max: u64) -> u64 {
+fn with_slack(bytes_max: u64) -> u64 {
     bytes_max / 8 * 7
 }
 

@@ -347,10 +347,9 @@ impl Connection {
     /// The turn of a closing connection, which only waits for its output to be sent.
     fn continue_closing(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         // The session may expire or move while the client reads the remaining output.
-        if self.link.outbox.is_urgent() {
-            self.output.drops_backlog |=
-                self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
-        }
+        self.output.drops_backlog |=
+            self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
+        self.discard_reads_without_gaps();
 
         let is_over = if self.link.restriction.closes() {
             self.has_served_restriction(port, scratch)

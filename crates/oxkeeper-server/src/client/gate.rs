@@ -131,7 +131,7 @@ pub(super) struct Postponed {
     pub frees_memory: bool,
     /// The old nodes that views keep have begun to take much memory.
     pub are_views_costly: bool,
-    /// The buffers have room for all of the connection's postponed responses.
+    /// All of the connection's postponed responses fit without making other reads wait.
     pub has_room_for_all: bool,
     /// The old nodes take so much that writers must wait.
     pub do_views_pause_writers: bool,

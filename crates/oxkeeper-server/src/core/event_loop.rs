@@ -522,6 +522,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             .measure(memory, &state.tree, &mut lock(&serving.watches), now);
         drop(state);
 
+        if memory.held().on_tree_changed() {
+            self.share.port.evict_if_short();
+        }
         self.review_snapshot_pause(now);
         self.dispatch();
     }

@@ -16,8 +16,8 @@ pub struct ViewId(pub(crate) u64);
 
 const LAST_VIEW: ViewId = ViewId(u64::MAX);
 
-/// An entry of [`Undo::nodes`], whose pages may be half empty.
-const ENTRY_BYTES: usize = 2 * size_of::<SavedNode>();
+/// An entry of [`Undo::nodes`] and of [`Recorded::nodes`], both of which may be half empty.
+const ENTRY_BYTES: usize = 2 * (size_of::<((u32, ViewId), SavedNode)>() + size_of::<u32>());
 
 /// The parent's slot, and the name.
 type Child = (u32, Box<str>);

@@ -4,7 +4,6 @@
 //! Meanwhile the connection's writes continue, and its further reads wait.
 
 use super::Connection;
-use crate::client::buffers::with_slack;
 use crate::client::end::End;
 use crate::client::gap::{Gap, Stage};
 use crate::client::gate::{Postponed, SMALL_OUTPUT_BYTES, wait_max};
@@ -93,8 +92,7 @@ impl Connection {
             read: self.read_facts(port, bytes > SMALL_OUTPUT_BYTES, waited),
             frees_memory: after_gap > bytes.min(port.turn_work_max),
             are_views_costly: memory.should_free_saved(),
-            has_room_for_all: memory.buffers() + response_bytes as u64
-                <= with_slack(memory.buffers_max()),
+            has_room_for_all: memory.buffers() + response_bytes as u64 <= memory.buffers_half(),
             do_views_pause_writers: memory.pause_for_saved() != WritePause::None,
         };
         if postponed.evicts() {
@@ -175,6 +173,14 @@ impl Connection {
         } else {
             run(&mut lock(&port.metrics.io[self.link.thread].reads))
         }
+    }
+
+    /// For a closing connection, whose outbox is no longer sent.
+    pub(super) fn discard_reads_without_gaps(&self) {
+        let taken = usize::from(self.reads.gap.is_some());
+        self.link
+            .postponed
+            .truncate(self.output.sender.gaps().saturating_sub(taken));
     }
 
     /// For a connection that sends no more output.

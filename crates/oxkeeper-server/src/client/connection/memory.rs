@@ -78,7 +78,7 @@ impl Connection {
     pub(super) fn release_buffers(&mut self, port: &ClientPort) {
         self.output.sender.forget_unsent();
         port.discard_outbox(&self.link);
-        self.link.postponed.discard();
+        self.link.postponed.truncate(0);
         self.link
             .buffered
             .set_own(&port.core.memory.ledger, 0, || 0);

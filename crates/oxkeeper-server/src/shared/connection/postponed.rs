@@ -68,11 +68,16 @@ impl PostponedReads {
         self.bytes.fetch_sub(read.bytes(), Relaxed);
     }
 
-    /// Releases their views.
-    pub(crate) fn discard(&self) {
-        if self.bytes() > 0 {
-            let reads = std::mem::take(&mut *lock(&self.queue));
-            reads.into_iter().for_each(|read| self.finish(read));
+    /// Discards the later reads, and so releases their views.
+    pub(crate) fn truncate(&self, kept: usize) {
+        if self.bytes() == 0 {
+            return;
         }
+
+        let mut queue = lock(&self.queue);
+        let at = kept.min(queue.len());
+        let discarded = queue.split_off(at);
+        drop(queue);
+        discarded.into_iter().for_each(|read| self.finish(read));
     }
 }

@@ -98,6 +98,10 @@ impl Sender {
         !self.after_gaps.is_empty()
     }
 
+    pub(crate) fn gaps(&self) -> usize {
+        self.after_gaps.len()
+    }
+
     pub(crate) fn bytes_after_gaps(&self) -> usize {
         self.after_gaps.iter().map(Unsent::len).sum()
     }
