@@ -1,6 +1,7 @@
 """The responses to pipelined reads stay within the memory limit, and clients that read them keep their connections."""
 
 import signal
+import socket
 
 import pytest
 
@@ -15,9 +16,9 @@ from .load import Pipeline, create, get, in_parallel, multi, put
 VALUE = 15_000
 
 
-def start(scope, limit_mib, threads=2, **options):
+def start(scope, limit_mib, threads=2, settings=(), **options):
     raise_file_limit()
-    settings = "maxSessionTimeout=600000", f"nio.numSelectorThreads={threads}"
+    settings = "maxSessionTimeout=600000", f"nio.numSelectorThreads={threads}", *settings
     [server] = Cluster(scope).configure("o", *settings, memory_limit_mib=limit_mib, **options).start()
     Pipeline(server).pipeline([create("/small", 10), create("/value", VALUE)])
     return server
@@ -106,19 +107,29 @@ def test_multi_reads_that_precede_the_write_that_enlarges_them_are_served(scope)
     assert follower.peak_mib() < 256
 
 
-def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(scope):
-    server = start(scope, 128)
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize("is_closing", [False, True], ids=["open", "closing"])
+def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(scope, is_closing):
+    # Larger requests leave the buffers enough room for this client, however much the view takes.
+    server = start(scope, 96, settings=["jute.maxbuffer=3000000"], sync_delay=0)
     idle, writer = connect(server, 2)
-    paths = [f"/{n}" for n in range(160)]
-    writer.pipeline(create(path, 500_000) for path in paths)
+    paths = [f"/{n}" for n in range(4000)]
+    writer.pipeline(create(path, 10_000) for path in paths)
 
-    send_together(server, [idle], lambda _: [put("/small", VALUE), *[wire.multi(wire.MULTI_READ, [get("/small")] * 9)] * 500])
+    # The unread values keep a closing connection open.
+    server.set_sync_delay(0.5)
+    idle.send([*[get("/value")] * 20, put("/small", VALUE), *[get("/small")] * 900])
+    if is_closing:
+        idle.socket.shutdown(socket.SHUT_WR)
+    equal(writer.one(put("/0", 10_000)), 0)
+    server.set_sync_delay(0)
+
     for _ in range(2):
-        writer.pipeline(put(path, 500_000) for path in paths)
+        writer.pipeline(put(path, 10_000) for path in paths)
 
     # A view is abandoned only after writers have waited for it in vain.
     assert "abandoning" not in server.log.read_text()
-    assert server.peak_mib() < 128
+    assert server.peak_mib() < 96
 
 
 @pytest.mark.parametrize(("threads", "writes"), [(2, 0), (2, 1), (8, 0)])
