@@ -146,9 +146,9 @@ impl Service {
                 let earlier = step.effects.served.len();
                 self.clients.serve_reads(step, &self.flight, &mut budget);
 
-                // The I/O layer may postpone a response only while the tree is unchanged.
+                // The I/O layer may reduce a response only while the tree is unchanged.
                 let served = &step.effects.served[earlier..];
-                if budget == 0 || served.iter().any(|(_, read)| read.may_be_postponed()) {
+                if budget == 0 || served.iter().any(|(_, read)| read.is_reducible()) {
                     break;
                 }
             }

@@ -267,6 +267,7 @@ fn postponed_responses_show_the_tree_at_their_places() {
             request(2, GET_CHILDREN, &[text("/a"), vec![0]].concat()),
             request(2, GET_EPHEMERALS, &text("/")),
             multi_read(1),
+            multi_read(30),
         ]
         .concat()
     };
@@ -285,7 +286,7 @@ fn postponed_responses_show_the_tree_at_their_places() {
     (0..FILLERS).for_each(|_| assert_eq!(receive(&mut client, 2, 0)[13..15_013], [7; 15_000]));
     for n in [1, 2] {
         (0..3).for_each(|_| drop(receive(&mut client, 1, 0)));
-        for kind in 0..5 {
+        for kind in 0..6 {
             let body = String::from_utf8_lossy(&receive(&mut client, 2, 0)).into_owned();
             assert!(body.contains(&name(n)), "read {kind} of round {n}");
             assert!(!body.contains(&name(n + 1)), "read {kind} of round {n}");

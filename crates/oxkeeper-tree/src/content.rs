@@ -143,7 +143,12 @@ impl Content {
         if self.data_len() < SHARED_BYTES_MIN {
             return None;
         }
+        self.shared_if_separate()
+    }
 
+    /// The same for any data that has its own allocation.
+    #[inline]
+    pub(crate) fn shared_if_separate(&self) -> Option<SharedBytes> {
         // SAFETY: the pointer owns a reference, which `ManuallyDrop` leaves to it.
         let own = ManuallyDrop::new(unsafe { SharedBytes::from_raw(self.shared_ptr()?) });
         Some(SharedBytes::clone(&own))

@@ -301,6 +301,12 @@ impl<'a> ViewNode<'a> {
         self.record().content.shared()
     }
 
+    /// Like [`ViewNode::shared_data`], also for data that is faster to copy. Not API.
+    #[doc(hidden)]
+    pub fn shareable_data(self) -> Option<SharedBytes> {
+        self.record().content.shared_if_separate()
+    }
+
     pub fn stat(self) -> Stat {
         self.tree.stat_of(self.record(), self.extension())
     }

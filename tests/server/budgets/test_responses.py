@@ -118,7 +118,7 @@ def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(sco
 
     # The unread values keep a closing connection open.
     server.set_sync_delay(0.5)
-    idle.send([*[get("/value")] * 20, put("/small", VALUE), *[get("/small")] * 900])
+    idle.send([*[get("/value")] * 20, create("/small/" + "x" * VALUE), *[wire.get_children("/small")] * 900])
     if is_closing:
         idle.socket.shutdown(socket.SHUT_WR)
     equal(writer.one(put("/0", 10_000)), 0)
@@ -130,6 +130,18 @@ def test_a_client_that_does_not_take_its_postponed_responses_stops_no_writer(sco
     # A view is abandoned only after writers have waited for it in vain.
     assert "abandoning" not in server.log.read_text()
     assert server.peak_mib() < 96
+
+
+def test_a_slow_reader_of_an_enlarged_value_keeps_no_other_node(scope):
+    server = start(scope, 96)
+    slow, writer = connect(server, 2)
+    paths = [f"/{n}" for n in range(5000)]
+    writer.pipeline(create(path, 10_000) for path in paths)
+
+    send_together(server, [slow], lambda _: [put("/small", VALUE), *[get("/small")] * 900])
+    equal(slow.result(), 0)
+    writer.pipeline(put(path, 10_000) for path in paths)
+    equal(results([slow], 900), {0})
 
 
 @pytest.mark.parametrize(("threads", "writes"), [(2, 0), (2, 1), (8, 0)])

@@ -46,13 +46,13 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         edits: &[
             (
                 "replica/src/service.rs",
-                "read.may_be_postponed()",
-                "read.may_be_postponed() && false",
+                "read.is_reducible()",
+                "read.is_reducible() && false",
             ),
             (
                 "replica/src/read/pipelined.rs",
-                "self.zxid == state.tree.last_processed()",
-                "true",
+                "self.zxid != state.tree.last_processed()",
+                "false",
             ),
         ],
     },

@@ -41,6 +41,16 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
+    /// Builds the response to a getData again, without its watch.
+    pub(super) fn repeat_get_data(&self, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
+        let request = PathWatchRequest::read(&mut Reader::unbounded(body))?;
+        let node = self.readable(&request.path)?;
+
+        self.write_data(node.data(), self.shared_data_of(node), w);
+        w.stat(&node.stat());
+        Ok(())
+    }
+
     pub(crate) fn register(&self, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
         self.watches.register(self.caller.conn, path, kind)
     }

@@ -105,6 +105,8 @@ pub(crate) struct Reading<'a, W> {
     /// Receives the shared buffers. Without it they are copied.
     splices: Option<RefCell<&'a mut Splices>>,
     spliced_bytes: Cell<usize>,
+    /// Memory is short, so it also shares the values that are faster to copy.
+    shares_all: bool,
     work: Cell<usize>,
     work_max: usize,
 }
@@ -247,6 +249,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
             acl_memo,
             splices,
             spliced_bytes,
+            shares_all: false,
             work,
             work_max,
         }
@@ -326,6 +329,15 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
 
         w.count(shared.len());
         self.write_shared(&shared, w)
+    }
+
+    /// The data of a node, if it should be shared.
+    fn shared_data_of(&self, node: ViewNode) -> Option<SharedBytes> {
+        if self.shares_all {
+            node.shareable_data()
+        } else {
+            node.shared_data()
+        }
     }
 
     /// Splices a shared buffer into the output if that is possible and worthwhile, and copies it

@@ -198,7 +198,7 @@ impl MultiRead {
         let bytes = node.data().map_or(0, <[u8]>::len);
         self.limits
             .add(reading.options, bytes, bytes, is_repeated)?;
-        reading.spend(reading.write_data(node.data(), node.shared_data(), w));
+        reading.spend(reading.write_data(node.data(), reading.shared_data_of(node), w));
         w.stat(&node.stat());
         Ok(Some(bytes))
     }

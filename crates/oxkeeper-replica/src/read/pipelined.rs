@@ -3,7 +3,7 @@
 //! when.
 
 use super::limits::MultiReadLimits;
-use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
+use super::{ReadContext, ReadDone, ReadRequest, Reading, SlicedRead, write_refusal};
 use crate::interface::input::Submitted;
 use crate::interface::options::Options;
 use crate::keeper::KeeperRead;
@@ -108,7 +108,7 @@ impl PipelinedRead {
         }
     }
 
-    /// A response of up to this size, normally 2 KiB, is never postponed.
+    /// A response of up to this size, normally 2 KiB, is sent as it was built.
     pub fn small_response_bytes(&self) -> usize {
         self.work_max / 128
     }
@@ -241,6 +241,42 @@ impl PipelinedRead {
         (served, work)
     }
 
+    /// The response to a getData or a multiRead that has succeeded on this tree, with as few bytes of
+    /// its own as possible. `None` for other reads.
+    fn repeat_shared(
+        &self,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+    ) -> Option<(Vec<u8>, Splices)> {
+        let request = self.request();
+        if !matches!(
+            (request.op, self.keeper),
+            (OpCode::GetData | OpCode::MultiRead, None)
+        ) {
+            return None;
+        }
+
+        let mut frame = Vec::new();
+        let mut splices = Splices::default();
+        self.with_context(options, watches, &mut Namespaces::default(), |context| {
+            let reading = Reading {
+                shares_all: true,
+                ..Reading::new(
+                    state,
+                    state.tree.current_view(),
+                    context,
+                    Some(&mut splices),
+                )
+            };
+            reading.respond(request, &mut frame, |w| match request.op {
+                OpCode::GetData => reading.repeat_get_data(request.body, w),
+                _ => reading.multi_read(request.body, w),
+            })
+        })?;
+        Some((frame, splices))
+    }
+
     fn begin_sliced(
         &self,
         state: &State,
@@ -274,8 +310,8 @@ fn listing_bytes(state: &State, path: &str) -> usize {
 }
 
 impl ServedRead {
-    /// Whether its response is worth dropping if there is no room for it.
-    pub fn may_be_postponed(&self) -> bool {
+    /// Whether its response is worth [reducing](ServedRead::reduce) if there is no room for it.
+    pub fn is_reducible(&self) -> bool {
         let Response::Complete { done, frame, .. } = &self.response else {
             return false;
         };
@@ -293,19 +329,37 @@ impl ServedRead {
             )
     }
 
-    /// Begins a read that builds the same response from the current view, and sets no watch. `None`
-    /// if the tree has changed, as it has for a read that was deferred by a suspension.
-    pub fn begin_again(
-        &self,
-        state: &State,
-        options: &Options,
-        watches: &impl WatchAccess,
-    ) -> Option<Box<SlicedRead>> {
-        (self.zxid == state.tree.last_processed()).then(|| {
-            let unused = &watches.with(NotedWatch::instead_of);
-            self.read
-                .begin_sliced(state, options, unused, &mut Namespaces::default())
-        })
+    /// Replaces the response with one that shares its values with the tree. If that is still large,
+    /// it is postponed: a sliced read builds it later, whose view may cost far more than it saves.
+    ///
+    /// Does nothing if the tree has changed, as it has for a read that a suspension has deferred.
+    pub fn reduce(&mut self, state: &State, options: &Options, watches: &impl WatchAccess) {
+        let Response::Complete { done, .. } = self.response else {
+            return;
+        };
+        if self.zxid != state.tree.last_processed() {
+            return;
+        }
+
+        let read = &self.read;
+        let unused = &watches.with(NotedWatch::instead_of);
+        let shared = read
+            .repeat_shared(state, options, unused)
+            .filter(|(frame, _)| {
+                read.submitted.op == OpCode::GetData || frame.len() <= read.small_response_bytes()
+            });
+
+        self.response = match shared {
+            Some((frame, splices)) => Response::Complete {
+                done,
+                frame,
+                splices,
+            },
+            None => Response::Sliced {
+                read: read.begin_sliced(state, options, unused, &mut Namespaces::default()),
+                view: state.tree.view_id(),
+            },
+        };
     }
 
     /// For a read that was served with a [`NotedWatch`]: does its work on the real table, which may

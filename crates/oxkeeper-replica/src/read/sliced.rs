@@ -42,7 +42,6 @@ pub struct SlicedRead {
 enum Job {
     Acl,
     Children(Listing),
-    Data,
     Ephemerals(Ephemerals),
     Keeper(keeper::Job),
     Multi(MultiRead),
@@ -254,9 +253,8 @@ impl Job {
                 reading.watch_children(&request)?;
                 Job::Children(Listing::begin(node, op == OpCode::GetChildren2, w))
             }
-            // These are never too large, but their responses can be postponed.
+            // It is never too large, but its response can be postponed.
             OpCode::GetAcl => Job::Acl,
-            OpCode::GetData => Job::Data,
             OpCode::GetEphemerals => Job::Ephemerals(Ephemerals::begin(reading, body, w)?),
             OpCode::MultiRead => Job::Multi(MultiRead::new(reading)),
             OpCode::SetWatches | OpCode::SetWatches2 => {
@@ -287,13 +285,6 @@ impl Job {
             Job::Acl => reading
                 .get_acl(&mut Reader::unbounded(body), w)
                 .map(|()| true),
-            Job::Data => {
-                let request = PathWatchRequest::read(&mut Reader::unbounded(body))?;
-                let node = reading.readable(&request.path)?;
-                reading.write_data(node.data(), node.shared_data(), w);
-                w.stat(&node.stat());
-                Ok(true)
-            }
             Job::Ephemerals(list) => Ok(list.advance(reading, w)),
             Job::Keeper(job) => job.advance(reading, body, w),
             Job::Multi(multi) => {

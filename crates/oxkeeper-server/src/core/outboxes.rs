@@ -1,7 +1,7 @@
 //! Puts the core's responses and watch events into the connections' outboxes, in order.
 //!
-//! The core cannot wait for room, so it [postpones](crate::shared::connection::postponed) the
-//! response to a pipelined read for which there is none.
+//! The core cannot wait for room. A response to a pipelined read that has none shares its values with
+//! the tree, or else is [postponed](crate::shared::connection::postponed).
 
 use super::probe::Connections;
 use crate::client::is_watch_denied;
@@ -130,14 +130,12 @@ impl Outboxes {
             );
         }
 
-        if served.may_be_postponed()
+        if served.is_reducible()
             && !has_room(port, link)
             && let Some(state) = state
-            && let watches = &LockedWatches(&port.serving.watches)
-            && let Some(read) = served.begin_again(state, &port.serving.options, watches)
         {
-            let view = state.tree.view_id();
-            served.response = Response::Sliced { read, view };
+            let serving = &port.serving;
+            served.reduce(state, &serving.options, &LockedWatches(&serving.watches));
         }
 
         link.figures.last_zxid.store(served.zxid.0, Relaxed);
