@@ -38,6 +38,13 @@ impl Memory {
 }
 
 impl Tree {
+    /// The size of the values that were replaced or deleted since the last call. Responses may still
+    /// hold them. Not API.
+    #[doc(hidden)]
+    pub fn take_dropped_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.dropped_bytes)
+    }
+
     pub fn memory(&self) -> Memory {
         let nodes = self.nodes.len();
         let extensions = self.extensions.len();

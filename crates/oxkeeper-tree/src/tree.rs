@@ -76,6 +76,8 @@ pub struct Tree {
     /// would stall clients.
     pub(crate) garbage: Vec<SavedTable>,
     pub(crate) views: Undo,
+    /// See [`Tree::take_dropped_bytes`].
+    pub(crate) dropped_bytes: usize,
     /// The number of the current [`crate::ViewId`].
     pub(crate) generation: u64,
     pub(crate) last_processed: Zxid,
@@ -151,6 +153,7 @@ impl Tree {
             images_made: 0,
             garbage: Vec::new(),
             views: Undo::new(),
+            dropped_bytes: 0,
             generation: 0,
             last_processed: Zxid::ZERO,
             last_write: Zxid::ZERO,
@@ -348,6 +351,7 @@ impl Tree {
             self.content_bytes -= content_bytes(&node.content);
         }
         self.views.note_dropped_data(&node.content);
+        self.dropped_bytes = self.dropped_bytes.saturating_add(before);
         node.content.set(modified.or(node.content.modified()), data);
         if is_resized {
             self.content_bytes += content_bytes(&node.content);
@@ -468,6 +472,7 @@ impl Tree {
             self.extensions.remove(slot);
         }
         self.views.note_dropped_data(&record.content);
+        self.dropped_bytes = self.dropped_bytes.saturating_add(record.content.data_len());
         self.release_acl(record.acl);
         record
     }

@@ -441,10 +441,16 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// The second half of a round: applies one batch of committed transactions.
     fn apply(&mut self) {
-        let (locked, applied) = self.apply_under_write_lock();
+        let (locked, applied, dropped_bytes) = self.apply_under_write_lock();
         let now = locked.now;
 
-        if self.share.queue.memory.held().on_tree_changed() {
+        if self
+            .share
+            .queue
+            .memory
+            .held()
+            .on_tree_changed(dropped_bytes)
+        {
             self.share.port.evict_if_short();
         }
 
@@ -460,11 +466,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     /// Responses and watch events reach their outboxes before the lock is released. Returns when
-    /// the lock was taken, and the last zxid. `bench/ceiling.py` looks for this frame in its samples.
+    /// the lock was taken, the last zxid, and the bytes that the tree and its views have dropped.
+    /// `bench/ceiling.py` looks for this frame in its samples.
     #[inline(never)]
-    fn apply_under_write_lock(&mut self) -> (Moment, Zxid) {
+    fn apply_under_write_lock(&mut self) -> (Moment, Zxid, usize) {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
+        let saved_before = self.share.queue.memory.saved();
         self.share.port.views.preserve(&mut state.tree);
         state
             .tree
@@ -504,9 +512,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         drop(watches);
 
         let applied = state.tree.last_processed();
+        let unsaved = saved_before.saturating_sub(self.share.queue.memory.saved());
+        let dropped_bytes = state
+            .tree
+            .take_dropped_bytes()
+            .saturating_add(unsaved as usize);
         self.deliver(Some(&state), locked.micros);
         drop(state);
-        (locked, applied)
+        (locked, applied, dropped_bytes)
     }
 
     /// The next apply would do that too, but writers may be waiting for this memory.
@@ -517,12 +530,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.share.port.views.preserve(&mut state.tree);
 
         let memory = &self.share.queue.memory;
+        let saved_before = memory.saved();
         let now = self.round_began;
         self.budgets
             .measure(memory, &state.tree, &mut lock(&serving.watches), now);
         drop(state);
 
-        if memory.held().on_tree_changed() {
+        let unsaved = saved_before.saturating_sub(memory.saved());
+        if memory.held().on_tree_changed(unsaved as usize) {
             self.share.port.evict_if_short();
         }
         self.review_snapshot_pause(now);

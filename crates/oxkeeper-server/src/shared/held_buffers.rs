@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 /// How many buffers [`HeldBuffers::on_tree_changed`] visits per call, on average.
 const VISITS_PER_CHANGE: usize = 256;
 
+/// It visits one more for each of this many bytes that the tree has dropped. What it has yet to find
+/// is then a small part of even the smallest buffers.
+const DROPPED_BYTES_PER_VISIT: usize = 64;
+
 #[derive(Debug)]
 pub(crate) struct HeldBuffers {
     table: Mutex<Table>,
@@ -95,9 +99,9 @@ impl HeldBuffers {
     }
 
     /// Finds the buffers that the tree has dropped. Returns whether the count has grown.
-    pub(crate) fn on_tree_changed(&self) -> bool {
+    pub(crate) fn on_tree_changed(&self, dropped_bytes: usize) -> bool {
         let mut table = lock(&self.table);
-        table.unused_visits += VISITS_PER_CHANGE;
+        table.unused_visits += VISITS_PER_CHANGE + dropped_bytes / DROPPED_BYTES_PER_VISIT;
         if table.unused_visits < table.by_address.len() {
             return false;
         }
@@ -166,12 +170,12 @@ mod tests {
 
         let first = (in_tree.clone(), all.hold(&in_tree, ConnId(1)));
         let second = (in_tree.clone(), all.hold(&in_tree, ConnId(2)));
-        assert!(!all.on_tree_changed());
+        assert!(!all.on_tree_changed(0));
         assert_eq!((bytes(), all.cost([&in_tree, &other].into_iter())), (0, 7));
         assert_eq!(all.by_connection(), [(ConnId(1), 0), (ConnId(2), 0)].into());
 
         drop(in_tree);
-        assert!(all.on_tree_changed());
+        assert!(all.on_tree_changed(0));
         assert_eq!(bytes(), 100);
 
         drop(first);
@@ -180,5 +184,21 @@ mod tests {
 
         drop(second);
         assert_eq!(bytes(), 0);
+    }
+
+    #[test]
+    fn many_buffers_count_as_soon_as_the_tree_has_dropped_a_small_part() {
+        const VALUE_BYTES: usize = 2000;
+        let all = Arc::new(HeldBuffers::new(Arc::default()));
+        let mut in_tree = Vec::from_iter((0..5000).map(|_| SharedBytes::new(vec![0; VALUE_BYTES])));
+        let hold = |value: &SharedBytes| (value.clone(), all.hold(value, ConnId(1)));
+        let _responses = Vec::from_iter(in_tree.iter().map(hold));
+
+        in_tree.drain(..250);
+        assert!(all.on_tree_changed(250 * VALUE_BYTES));
+        assert_eq!(
+            all.ledger.balance(Account::Buffers),
+            250 * VALUE_BYTES as u64
+        );
     }
 }
