@@ -59,6 +59,19 @@ def test_a_crowd_that_reloads_its_caches_keeps_its_connections(scope):
     equal(results(clients, 20), {0})
 
 
+@pytest.mark.parametrize("writes", [0, 1])
+def test_a_crowd_whose_sockets_are_full_keeps_its_connections(scope, writes):
+    """One client reads at a time, so the output for the others backs up as it does on a busy link."""
+    server = start(scope, 64)
+    clients = connect(server, 1000)
+    clients[0].pipeline(create(f"/{n}", 3000) for n in range(100))
+    requests = [put("/small", 10)] * writes + [get(f"/{n}") for n in range(100)]
+
+    send_together(server, clients, lambda _: requests)
+    equal({client.result() for client in clients for _ in requests}, {0})
+    assert server.peak_mib() < 64
+
+
 def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
     server = start(scope, 256)
     clients = connect(server, 40)

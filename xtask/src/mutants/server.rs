@@ -99,8 +99,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "etcd 15220",
         edits: &[(
             "server/src/core/event_loop.rs",
-            "self.deliver(locked.micros);\n        drop(state);",
-            "drop(state);\n        self.deliver(locked.micros);",
+            "self.deliver(Some(&state), locked.micros);\n        drop(state);",
+            "drop(state);\n        self.deliver(None, locked.micros);",
         )],
     },
     Mutant {

@@ -1,12 +1,11 @@
 //! Bounds the memory that all connections hold together, including the unsent output in their
 //! sockets.
 //!
-//! From half of the limit, a client must read its responses before it gets more, and large
-//! responses wait for room. Only clients that make no progress are closed to make that room. Beyond
-//! the limit they go first, then the writers that keep the queue of writes full, and then the
+//! From half of the limit, a client must read its responses before it gets more than its share, and
+//! large responses wait for room. Only clients that make no progress are closed to make that room.
+//! Beyond the limit they go first, then the writers that keep the queue of writes full, and then the
 //! connections that have held the most for longest. Their sessions survive.
 
-use super::gate::SMALL_OUTPUT_BYTES;
 use super::port::ClientPort;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::restriction::Restriction;
@@ -117,8 +116,8 @@ impl ClientPort {
                 .store(now + EVICTION_INTERVAL_MICROS, Relaxed);
             self.evict(memory.buffers_half(), |holder| {
                 let buffered = &holder.link.buffered;
-                let holds_much =
-                    holder.bytes >= STUCK_BYTES_MIN || buffered.in_socket() > SMALL_OUTPUT_BYTES;
+                let holds_much = holder.bytes >= STUCK_BYTES_MIN
+                    || holder.bytes >= NEGLIGIBLE_BYTES && buffered.in_socket() > 0;
                 holds_much && buffered.is_stuck(now)
             });
         }

@@ -22,7 +22,6 @@ use super::activity::Activity;
 use super::end::End;
 use super::flow::Flow;
 use super::gap::Gap;
-use super::gate::SMALL_OUTPUT_BYTES;
 use super::input::Input;
 use super::large_read::LargeRead;
 use super::output::Output;
@@ -219,6 +218,10 @@ impl Connection {
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.output.take_back(&self.link);
+        if self.output.fit_to_share(port) {
+            // The socket drains without an event.
+            self.activity.on_event();
+        }
 
         let unsent_bytes = self.output.sender.waiting();
         let input_bytes = self.input.pending.len();
@@ -408,7 +411,8 @@ impl Connection {
         let is_budget_spent =
             self.turn.work + out.len() + self.output.sender.splices.bytes() >= port.turn_work_max;
         // The gate sees unsent output only in the next turn.
-        let must_send = out.len() > SMALL_OUTPUT_BYTES && port.core.memory.are_buffers_half_full();
+        let must_send =
+            out.len() > self.output.allowance && port.core.memory.are_buffers_half_full();
 
         self.turn.work > 0 && (is_budget_spent || must_send) || self.is_reading_in_slices()
     }

@@ -94,6 +94,8 @@ pub(super) struct Read {
     pub is_large: bool,
     /// The connection's unsent output.
     pub unsent: usize,
+    /// How much of that it may have while the buffers are half full.
+    pub allowance: usize,
     /// The client has stopped reading while it cannot send, as kazoo does. It is then waiting for
     /// the server, which has no memory left to read its input ahead.
     pub is_client_blocked: bool,
@@ -106,13 +108,13 @@ pub(super) struct Read {
 impl Read {
     /// Whether a read proceeds whatever the other values are.
     #[inline(always)]
-    pub(super) fn is_negligible(is_large: bool, unsent: usize) -> bool {
-        !is_large && unsent <= SMALL_OUTPUT_BYTES
+    pub(super) fn is_negligible(is_large: bool, unsent: usize, allowance: usize) -> bool {
+        !is_large && unsent <= allowance
     }
 
     pub(super) fn wait(self) -> Option<Wait> {
         let is_short = self.are_buffers_half_full;
-        if self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short {
+        if self.unsent > OUTBOX_BYTES_HIGH || self.unsent > self.allowance && is_short {
             return (!self.is_client_blocked).then_some(Wait::Output);
         }
 
@@ -131,7 +133,7 @@ pub(super) struct Postponed {
     pub frees_memory: bool,
     /// The old nodes that views keep have begun to take much memory.
     pub are_views_costly: bool,
-    /// All of the connection's postponed responses fit without making other reads wait.
+    /// All of the connection's postponed responses fit without making the buffers nearly full.
     pub has_room_for_all: bool,
     /// The old nodes take so much that writers must wait.
     pub do_views_pause_writers: bool,
@@ -193,6 +195,8 @@ pub(super) struct Pipeline {
     /// The part of `bytes` that the quorum must commit.
     pub write_bytes: usize,
     pub room: Room,
+    /// Bounds its reads while output fills the buffers, because the core responds without waiting.
+    pub output_share: Option<usize>,
 }
 
 impl Pipeline {
@@ -208,7 +212,11 @@ impl Pipeline {
     /// `has_credit` if the place of an earlier write in the queue of writes has room left.
     #[inline]
     pub(super) fn wait_of_read(self, has_credit: bool) -> Option<Wait> {
-        (self.is_at_limit || self.has_its_share(false) && !has_credit).then_some(Wait::Pipeline)
+        let read_bytes = self.bytes - self.write_bytes;
+        let has_its_output = self.output_share.is_some_and(|share| read_bytes > share);
+
+        (self.is_at_limit || has_its_output || self.has_its_share(false) && !has_credit)
+            .then_some(Wait::Pipeline)
     }
 }
 

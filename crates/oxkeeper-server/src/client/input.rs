@@ -12,9 +12,6 @@ use std::ops::RangeInclusive;
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
-/// The least while memory is short. It is small beside the memory of an idle connection.
-pub(super) const READ_BYTES_MIN: usize = 512;
-
 /// A request of up to this size never waits for room.
 const SMALL_REQUEST_BYTES: usize = 4 << 10;
 

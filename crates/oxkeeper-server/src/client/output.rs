@@ -22,6 +22,12 @@ pub(super) struct Output {
     socket_unsent_max: usize,
     /// What it may hold in addition, while it fills a long link.
     socket_unsent_extra: usize,
+    /// Its [share](crate::shared::memory::MemoryState::output_share) as of this turn.
+    pub share: Option<usize>,
+    /// The output that it may always have waiting, and that one turn may always add.
+    pub allowance: usize,
+    /// Since when the socket has held its share.
+    full_since: Option<Millis>,
 }
 
 impl Output {
@@ -33,6 +39,9 @@ impl Output {
             drops_backlog: false,
             socket_unsent_max: if is_bounded { unsent_max as usize } else { 0 },
             socket_unsent_extra: 0,
+            share: None,
+            allowance: SMALL_OUTPUT_BYTES,
+            full_since: None,
         }
     }
 
@@ -47,6 +56,41 @@ impl Output {
         if std::mem::take(&mut self.is_lent) {
             self.sender = link.sender.take_back().expect("the sender was lent out");
         }
+    }
+
+    /// Bounds this turn's output. Returns whether it has a share.
+    #[inline]
+    pub(super) fn fit_to_share(&mut self, port: &ClientPort) -> bool {
+        let share = port.core.memory.output_share();
+        if share.is_some() || self.share.is_some() {
+            self.set_share(port, share);
+        }
+        share.is_some()
+    }
+
+    /// The kernel's own bound is too coarse for a crowd, because it fills a segment of up to 64 KiB
+    /// first. Like the kernel, this waits until half is free.
+    #[cold]
+    fn set_share(&mut self, port: &ClientPort, share: Option<usize>) {
+        self.share = share;
+        self.allowance = share
+            .map_or(usize::MAX, |share| share / 2)
+            .min(SMALL_OUTPUT_BYTES);
+
+        let room = share.filter(|_| self.socket_unsent_max > 0).map(|share| {
+            let in_socket = self.sender.measure_socket(self.allowance);
+            if in_socket > share / 2 {
+                0
+            } else {
+                share - in_socket
+            }
+        });
+
+        self.sender.limit_sends(room);
+        self.full_since = (room == Some(0)).then(|| {
+            self.full_since
+                .unwrap_or_else(|| port.serving.clock.monotonic())
+        });
     }
 
     /// Whether the response at `start` of the turn's output takes much memory that other responses
@@ -76,7 +120,7 @@ impl Output {
             return (false, None);
         }
 
-        let bytes = self.sender.measure_socket();
+        let bytes = self.sender.measure_socket(self.allowance);
         if bytes > 0 || self.socket_unsent_extra > 0 {
             self.fit_socket_to_link(bytes);
         }
@@ -87,10 +131,12 @@ impl Output {
             .set_in_socket(&port.core.memory.ledger, bytes, now);
 
         // Only a write that has blocked gets an event when the socket drains.
-        let delay = (bytes > 0 && self.sender.waiting() == 0).then(|| {
-            let age_ms = (link.buffered.age(now()) / 1000) as i64;
-            Millis((age_ms / 2).clamp(REMEASURE_MS_MIN, REMEASURE_MS_MAX))
-        });
+        let age_ms = match self.full_since {
+            Some(since) => Some((port.serving.clock.monotonic() - since).0),
+            None => (bytes > 0 && self.sender.waiting() == 0)
+                .then(|| (link.buffered.age(now()) / 1000) as i64),
+        };
+        let delay = age_ms.map(|age| Millis((age / 2).clamp(REMEASURE_MS_MIN, REMEASURE_MS_MAX)));
         (has_grown, delay)
     }
 

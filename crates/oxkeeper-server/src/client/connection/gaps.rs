@@ -92,7 +92,7 @@ impl Connection {
             read: self.read_facts(port, bytes > SMALL_OUTPUT_BYTES, waited),
             frees_memory: after_gap > bytes.min(port.turn_work_max),
             are_views_costly: memory.should_free_saved(),
-            has_room_for_all: memory.buffers() + response_bytes as u64 <= memory.buffers_half(),
+            has_room_for_all: memory.have_buffers_room_for(response_bytes),
             do_views_pause_writers: memory.pause_for_saved() != WritePause::None,
         };
         if postponed.evicts() {

@@ -66,11 +66,9 @@ impl Connection {
             .output
             .sender
             .count_memory(memory.held(), self.link.conn);
-        let has_grown = buffered.set_own(
-            &memory.ledger,
-            self.input.memory() + unsent.private + read_bytes + self.login.identity_bytes,
-            now,
-        );
+        let input_bytes = self.input.memory() + self.login.identity_bytes;
+        let has_grown = buffered.set_input(&memory.ledger, input_bytes, now)
+            | buffered.set_own(&memory.ledger, unsent.private + read_bytes, now);
 
         has_grown || unsent.newly_shared > 0
     }
@@ -79,11 +77,10 @@ impl Connection {
         self.output.sender.forget_unsent();
         port.discard_outbox(&self.link);
         self.link.postponed.truncate(0);
-        self.link
-            .buffered
-            .set_own(&port.core.memory.ledger, 0, || 0);
-        self.link
-            .buffered
-            .set_in_socket(&port.core.memory.ledger, 0, || 0);
+
+        let (buffered, ledger) = (&self.link.buffered, &port.core.memory.ledger);
+        buffered.set_input(ledger, 0, || 0);
+        buffered.set_own(ledger, 0, || 0);
+        buffered.set_in_socket(ledger, 0, || 0);
     }
 }

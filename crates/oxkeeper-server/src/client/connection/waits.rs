@@ -7,7 +7,6 @@ use crate::client::gap::Gap;
 use crate::client::gate::{
     Basics, Decision, Demand, Outstanding, Pipeline, Read, Write, patience, wait_max,
 };
-use crate::client::input::READ_BYTES_MIN;
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
 use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
@@ -133,7 +132,11 @@ impl Connection {
 
     #[inline(always)]
     fn wait_of_read(&self, port: &ClientPort, is_large: bool, now: Millis) -> Option<Wait> {
-        if Read::is_negligible(is_large, self.output.sender.waiting()) {
+        if Read::is_negligible(
+            is_large,
+            self.output.sender.waiting(),
+            self.output.allowance,
+        ) {
             return None;
         }
         self.read_facts(port, is_large, self.flow.waited(now))
@@ -145,6 +148,7 @@ impl Connection {
         Read {
             is_large,
             unsent: self.output.sender.waiting(),
+            allowance: self.output.allowance,
             is_client_blocked: self.flow.blockage.is_blocked(),
             are_buffers_half_full: memory.are_buffers_half_full(),
             are_buffers_nearly_full: memory.are_buffers_nearly_full(),
@@ -185,6 +189,7 @@ impl Connection {
             bytes: order.bytes(),
             write_bytes: order.bytes() - order.read_bytes(),
             room: port.core.writes.room(&port.core.memory),
+            output_share: self.output.share,
         }
     }
 
@@ -345,7 +350,7 @@ impl Connection {
         };
 
         // The requests after the next one may have to wait, and can do that in the socket.
-        let bytes = self.input.missing_bytes() + share.max(READ_BYTES_MIN);
+        let bytes = self.input.missing_bytes() + share;
         Some(bytes.min(scratch.read.len()))
     }
 

@@ -16,6 +16,7 @@ const IDLE: Pipeline = Pipeline {
         to_commit: WINDOW,
         in_memory: 2 * WINDOW,
     },
+    output_share: None,
 };
 
 fn check<Facts: Copy, Outcome: PartialEq + std::fmt::Debug>(
@@ -200,6 +201,7 @@ fn a_postponed_response_waits_for_its_client_while_its_view_has_room() {
 fn a_read_waits_for_its_client_or_for_buffers() {
     let large_while_short = Read {
         is_large: true,
+        allowance: 1000,
         are_buffers_half_full: true,
         wait_max: Millis(5000),
         ..Read::default()
@@ -224,7 +226,8 @@ fn a_read_waits_for_its_client_or_for_buffers() {
                 |r| (r.waited, r.are_buffers_nearly_full) = (r.wait_max, true),
                 None,
             ),
-            ("some unsent", |r| r.unsent = SMALL_OUTPUT_BYTES + 1, output),
+            ("its allowance", |r| r.unsent = r.allowance, buffers),
+            ("some unsent", |r| r.unsent = r.allowance + 1, output),
             (
                 "some unsent with room",
                 |r| (r.unsent, r.are_buffers_half_full) = (OUTBOX_BYTES_HIGH, false),
@@ -269,6 +272,16 @@ fn a_place_in_the_queue_covers_the_reads_between_its_writes() {
         |p| p.wait_of_read(true),
         &[
             ("its share", |p| p.bytes = 2 * WINDOW, None),
+            (
+                "its output",
+                |p| (p.bytes, p.output_share) = (11, Some(10)),
+                Some(Wait::Pipeline),
+            ),
+            (
+                "only writes",
+                |p| (p.bytes, p.write_bytes, p.output_share) = (11, 11, Some(10)),
+                None,
+            ),
             ("too many", |p| p.is_at_limit = true, Some(Wait::Pipeline)),
         ],
     );

@@ -18,9 +18,6 @@ use std::io::{self, ErrorKind, Write};
 /// Bounds the time of one send, because the kernel copies as much as fits in the socket's buffer.
 const SEND_BYTES_MAX: usize = 512 << 10;
 
-/// Less output than this is not worth a system call to measure what is left of it.
-const UNMEASURED_BYTES_MAX: usize = 16 << 10;
-
 #[derive(Debug)]
 pub struct Sender {
     pub socket: Arc<TcpStream>,
@@ -35,8 +32,10 @@ pub struct Sender {
     pub(crate) splices: Splices,
     /// The socket has accepted queued output since this was last cleared.
     pub(crate) has_progressed: bool,
-    /// The socket is full, and will raise an event when it has room.
+    /// The socket is full, and will raise an event when it has room. Or `send_max` is 0.
     is_blocked: bool,
+    /// The most that one send copies to the socket from shared buffers.
+    send_max: usize,
     /// What the socket has accepted since it was last found to have sent everything.
     unmeasured: usize,
     /// A write error that occurred while the sender was lent out.
@@ -61,6 +60,7 @@ impl Sender {
             splices: Splices::default(),
             has_progressed: false,
             is_blocked: false,
+            send_max: usize::MAX,
             unmeasured: 0,
             failed: None,
             has_late_response: false,
@@ -74,6 +74,7 @@ impl Sender {
             "cannot lend a sender with unsent output"
         );
         Sender {
+            send_max: self.send_max,
             unmeasured: self.unmeasured,
             reads: self.reads.take(),
             ..Sender::with_order(self.socket.clone(), std::mem::take(&mut self.order))
@@ -128,10 +129,25 @@ impl Sender {
         total
     }
 
-    /// The output that the socket has accepted but not sent.
+    /// With a limit of 0, the caller must arrange the next attempt.
+    pub(crate) fn limit_sends(&mut self, bytes_max: Option<usize>) {
+        self.send_max = bytes_max.unwrap_or(usize::MAX);
+    }
+
+    /// A socket with any room may take all private output, which only moves there.
     #[inline]
-    pub(crate) fn measure_socket(&mut self) -> usize {
-        if self.unmeasured <= UNMEASURED_BYTES_MAX {
+    fn room_for(&self, private_bytes: usize) -> usize {
+        match self.send_max {
+            0 => 0,
+            max => max.max(private_bytes).min(SEND_BYTES_MAX),
+        }
+    }
+
+    /// The output that the socket has accepted but not sent. Up to `negligible` bytes are not worth a
+    /// system call.
+    #[inline]
+    pub(crate) fn measure_socket(&mut self, negligible: usize) -> usize {
+        if self.unmeasured <= negligible {
             return 0;
         }
 
@@ -163,9 +179,9 @@ impl Sender {
 
         let mut sent = 0;
         if self.unsent.is_empty() {
-            let part = &out[..out.len().min(SEND_BYTES_MAX)];
+            let part = &out[..out.len().min(self.room_for(out.len()))];
             sent = write(&self.socket, part)?;
-            self.is_blocked = sent < part.len();
+            self.is_blocked = sent < part.len() || self.send_max == 0;
             self.unmeasured = self.unmeasured.saturating_add(sent);
         }
 
@@ -224,8 +240,8 @@ impl Sender {
             return Err(error);
         }
 
-        let mut room = SEND_BYTES_MAX;
-        self.is_blocked = false;
+        let mut room = self.room_for(self.unsent.private_bytes());
+        self.is_blocked = room == 0;
         while room > 0 && self.can_send_more() {
             match self.socket.send_prefix(&self.unsent.front(room)) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),

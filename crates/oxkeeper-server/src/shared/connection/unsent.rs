@@ -59,6 +59,10 @@ impl Unsent {
         self.len == 0
     }
 
+    pub(crate) fn private_bytes(&self) -> usize {
+        self.private_bytes
+    }
+
     pub(crate) fn push(&mut self, bytes: Vec<u8>) {
         self.len += bytes.len();
         match self.parts.back_mut() {

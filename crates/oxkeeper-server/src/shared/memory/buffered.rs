@@ -13,7 +13,9 @@ const STUCK_MICROS: u64 = 2_000_000;
 /// The memory that one connection holds beyond an idle one's.
 #[derive(Debug, Default)]
 pub(crate) struct Buffered {
-    /// Input, unsent output and identities, which the I/O thread sets.
+    /// Requests and identities, which the I/O thread sets.
+    input: AtomicUsize,
+    /// Unsent output, which the I/O thread sets.
     own: AtomicUsize,
     /// Set under the outbox's lock.
     outbox: AtomicUsize,
@@ -38,7 +40,7 @@ impl Buffered {
 
     /// The part of that which can outlast the connection's next turn.
     pub(crate) fn kept(&self) -> usize {
-        self.own.load(Relaxed) + self.in_socket()
+        self.input.load(Relaxed) + self.own.load(Relaxed) + self.in_socket()
     }
 
     pub(crate) fn in_socket(&self) -> usize {
@@ -76,6 +78,16 @@ impl Buffered {
     }
 
     /// Returns whether it has grown.
+    #[inline]
+    pub(crate) fn set_input(
+        &self,
+        ledger: &Ledger,
+        bytes: usize,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
+        self.set(&self.input, Account::Input, ledger, bytes, now)
+    }
+
     #[inline]
     pub(crate) fn set_own(&self, ledger: &Ledger, bytes: usize, now: impl FnOnce() -> u64) -> bool {
         self.set(&self.own, Account::Buffers, ledger, bytes, now)

@@ -41,7 +41,7 @@ impl Use {
         match self {
             Use::Data => &[Account::Tree, Account::Watches, Account::Connections],
             Use::Writes => &[Account::Writes, Account::PipelinedReads],
-            Use::Buffers => &[Account::Buffers, Account::Outboxes],
+            Use::Buffers => &[Account::Input, Account::Buffers, Account::Outboxes],
             Use::Snapshots => &[Account::SavedNodes, Account::Synchronisation],
             Use::Caches => &[Account::Listings, Account::History, Account::LearnerQueues],
         }
@@ -59,7 +59,9 @@ pub(crate) enum Account {
     Writes,
     /// The expected responses of the reads between a connection's writes.
     PipelinedReads,
-    /// The clients' unprocessed input and unsent output.
+    /// The clients' unprocessed requests and their identities.
+    Input,
+    /// The clients' unsent output.
     Buffers,
     /// The core's output, until the connection's next turn.
     Outboxes,

@@ -51,6 +51,9 @@ const UNLIMITED_BUFFERS_BYTES: u64 = 1 << 30;
 const SOCKET_UNSENT_BYTES_MIN: u32 = 32 << 10;
 const SOCKET_UNSENT_BYTES_MAX: u32 = 1 << 20;
 
+/// It is small beside the memory of an idle connection.
+const CONNECTION_SHARE_MIN: usize = 512;
+
 /// The memory that a server stays within.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -260,7 +263,7 @@ impl MemoryState {
     /// The buffers without the outboxes: what clients can keep by not reading or not sending.
     #[inline]
     pub(crate) fn kept_buffers(&self) -> u64 {
-        self.ledger.balance(Account::Buffers)
+        self.ledger.balance(Account::Input) + self.ledger.balance(Account::Buffers)
     }
 
     pub(crate) fn outboxes(&self) -> u64 {
@@ -530,9 +533,22 @@ impl MemoryState {
         if self.buffers() == 0 || self.buffers() < self.read_ahead_max() as u64 {
             return None;
         }
+        Some(self.connection_share())
+    }
 
+    /// How much output a connection may have in its socket, and again outside it. `None` unless the
+    /// buffers are half full, and mostly with output. A crowd then fits in the other half, however
+    /// slow the server's link is.
+    #[inline]
+    pub(crate) fn output_share(&self) -> Option<usize> {
+        let is_short = self.are_buffers_half_full()
+            && self.ledger.balance(Account::Input) < self.buffers() / 2;
+        is_short.then(|| self.connection_share())
+    }
+
+    fn connection_share(&self) -> usize {
         let connections = (self.connection_bytes() / CONNECTION_BYTES).max(1);
-        Some((self.buffers_half() / 4 / connections) as usize)
+        ((self.buffers_half() / 4 / connections) as usize).max(CONNECTION_SHARE_MIN)
     }
 
     #[inline]
