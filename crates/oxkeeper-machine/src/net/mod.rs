@@ -190,6 +190,14 @@ impl TcpStream {
             .is_some_and(|socket| send_queue::limit_unsent(socket, bytes).unwrap_or(false))
     }
 
+    /// Whether the socket holds too much for its [limit](TcpStream::limit_unsent). It then raises an
+    /// event when that ends. Not API.
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
+        self.kernel_socket()
+            .is_some_and(|socket| !send_queue::is_writable(socket).unwrap_or(true))
+    }
+
     /// The output that the kernel has yet to send. It is known only on Linux. Not API.
     #[doc(hidden)]
     pub fn unsent_bytes(&self) -> usize {

@@ -29,6 +29,14 @@ pub(crate) fn limit_unsent(socket: &TcpStream, bytes: u32) -> io::Result<bool> {
     Ok(true)
 }
 
+/// If not, the kernel raises an event once it is, as it does after a write that has blocked.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_writable(socket: &TcpStream) -> io::Result<bool> {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    let mut sockets = [PollFd::new(socket, PollFlags::OUT)];
+    Ok(poll(&mut sockets, Some(&Timespec::default()))? > 0)
+}
+
 #[cfg(target_os = "linux")]
 pub(crate) fn unsent_bytes(socket: &TcpStream) -> io::Result<usize> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
@@ -139,6 +147,11 @@ pub(crate) fn delivery(_: &TcpStream) -> Option<Delivery> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn limit_unsent(_: &TcpStream, _: u32) -> io::Result<bool> {
     Ok(false)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn is_writable(_: &TcpStream) -> io::Result<bool> {
+    Ok(true)
 }
 
 #[cfg(not(target_os = "linux"))]

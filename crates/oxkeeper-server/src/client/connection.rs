@@ -218,10 +218,7 @@ impl Connection {
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.output.take_back(&self.link);
-        if self.output.fit_to_share(port) {
-            // The socket drains without an event.
-            self.activity.on_event();
-        }
+        self.output.fit_to_share(port);
 
         let unsent_bytes = self.output.sender.waiting();
         let input_bytes = self.input.pending.len();

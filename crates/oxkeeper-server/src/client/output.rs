@@ -26,8 +26,6 @@ pub(super) struct Output {
     pub share: Option<usize>,
     /// The output that it may always have waiting, and that one turn may always add.
     pub allowance: usize,
-    /// Since when the socket has held its share.
-    full_since: Option<Millis>,
 }
 
 impl Output {
@@ -41,7 +39,6 @@ impl Output {
             socket_unsent_extra: 0,
             share: None,
             allowance: SMALL_OUTPUT_BYTES,
-            full_since: None,
         }
     }
 
@@ -58,39 +55,52 @@ impl Output {
         }
     }
 
-    /// Bounds this turn's output. Returns whether it has a share.
+    /// Bounds this turn's output.
     #[inline]
-    pub(super) fn fit_to_share(&mut self, port: &ClientPort) -> bool {
+    pub(super) fn fit_to_share(&mut self, port: &ClientPort) {
         let share = port.core.memory.output_share();
         if share.is_some() || self.share.is_some() {
-            self.set_share(port, share);
+            self.set_share(share);
         }
-        share.is_some()
     }
 
-    /// The kernel's own bound is too coarse for a crowd, because it fills a segment of up to 64 KiB
-    /// first. Like the kernel, this waits until half is free.
     #[cold]
-    fn set_share(&mut self, port: &ClientPort, share: Option<usize>) {
+    fn set_share(&mut self, share: Option<usize>) {
         self.share = share;
         self.allowance = share
             .map_or(usize::MAX, |share| share / 2)
             .min(SMALL_OUTPUT_BYTES);
+        if self.socket_unsent_max == 0 {
+            return;
+        }
 
-        let room = share.filter(|_| self.socket_unsent_max > 0).map(|share| {
-            let in_socket = self.sender.measure_socket(self.allowance);
-            if in_socket > share / 2 {
-                0
-            } else {
-                share - in_socket
-            }
-        });
-
+        let room = share.map(|share| self.room_in_socket(share));
         self.sender.limit_sends(room);
-        self.full_since = (room == Some(0)).then(|| {
-            self.full_since
-                .unwrap_or_else(|| port.serving.clock.monotonic())
-        });
+        if share.is_none() {
+            self.limit_socket(self.socket_unsent_max + self.socket_unsent_extra);
+        }
+    }
+
+    /// The kernel's bound alone is too coarse for a crowd, because a write first fills a segment of up
+    /// to 64 KiB. It still provides the event when half of the share is free.
+    fn room_in_socket(&mut self, share: usize) -> usize {
+        let in_socket = self.sender.measure_socket(self.allowance);
+        if in_socket <= share / 2 {
+            return share - in_socket;
+        }
+
+        self.limit_socket(share);
+        if self.sender.socket.is_full() {
+            0
+        } else {
+            share / 2
+        }
+    }
+
+    fn limit_socket(&self, bytes: usize) {
+        self.sender
+            .socket
+            .limit_unsent(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
     /// Whether the response at `start` of the turn's output takes much memory that other responses
@@ -121,7 +131,7 @@ impl Output {
         }
 
         let bytes = self.sender.measure_socket(self.allowance);
-        if bytes > 0 || self.socket_unsent_extra > 0 {
+        if (bytes > 0 || self.socket_unsent_extra > 0) && self.share.is_none() {
             self.fit_socket_to_link(bytes);
         }
 
@@ -131,20 +141,17 @@ impl Output {
             .set_in_socket(&port.core.memory.ledger, bytes, now);
 
         // Only a write that has blocked gets an event when the socket drains.
-        let age_ms = match self.full_since {
-            Some(since) => Some((port.serving.clock.monotonic() - since).0),
-            None => (bytes > 0 && self.sender.waiting() == 0)
-                .then(|| (link.buffered.age(now()) / 1000) as i64),
-        };
-        let delay = age_ms.map(|age| Millis((age / 2).clamp(REMEASURE_MS_MIN, REMEASURE_MS_MAX)));
+        let delay = (bytes > 0 && self.sender.waiting() == 0).then(|| {
+            let age_ms = (link.buffered.age(now()) / 1000) as i64;
+            Millis((age_ms / 2).clamp(REMEASURE_MS_MIN, REMEASURE_MS_MAX))
+        });
         (has_grown, delay)
     }
 
     fn fit_socket_to_link(&mut self, unsent: usize) {
-        let socket = &self.sender.socket;
-        let extra = socket.unsent_needed(unsent);
+        let extra = self.sender.socket.unsent_needed(unsent);
         if std::mem::replace(&mut self.socket_unsent_extra, extra) != extra {
-            socket.limit_unsent(u32::try_from(self.socket_unsent_max + extra).unwrap_or(u32::MAX));
+            self.limit_socket(self.socket_unsent_max + extra);
         }
     }
 }

@@ -32,7 +32,7 @@ pub struct Sender {
     pub(crate) splices: Splices,
     /// The socket has accepted queued output since this was last cleared.
     pub(crate) has_progressed: bool,
-    /// The socket is full, and will raise an event when it has room. Or `send_max` is 0.
+    /// The socket is full, and will raise an event when it has room.
     is_blocked: bool,
     /// The most that one send copies to the socket from shared buffers.
     send_max: usize,
@@ -129,7 +129,7 @@ impl Sender {
         total
     }
 
-    /// With a limit of 0, the caller must arrange the next attempt.
+    /// A limit of 0 is only for a socket that is [full](TcpStream::is_full), and so will raise an event.
     pub(crate) fn limit_sends(&mut self, bytes_max: Option<usize>) {
         self.send_max = bytes_max.unwrap_or(usize::MAX);
     }
