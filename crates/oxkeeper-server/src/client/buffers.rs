@@ -1,10 +1,11 @@
 //! Bounds the memory that all connections hold together, including the unsent output in their
 //! sockets.
 //!
-//! From half of the limit, a client must read its responses before it gets more than its share, and
-//! large responses wait for room. Only clients that make no progress are closed to make that room.
-//! Beyond the limit they go first, then the writers that keep the queue of writes full, and then the
-//! connections that have held the most for longest. Their sessions survive.
+//! From half of the limit, a client must read its responses before it gets more, and large
+//! responses wait for room. Near the limit, each connection gets only its [share](super::output). Only
+//! clients that make no progress are closed to make room. Beyond the limit they go first, then the
+//! writers that keep the queue of writes full, and then the connections that have held the most for
+//! longest. Their sessions survive.
 
 use super::port::ClientPort;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};

@@ -101,6 +101,8 @@ struct Reads {
     waits_for: Option<u64>,
     /// How many writes and syncs precede the next read.
     submitted_count: u64,
+    /// Of the last read that was tried, so that one that waits for room is not built again.
+    response_cost: usize,
     large_read: LargeRead,
     /// The first gap in the output, once its turn has come.
     gap: Option<Box<Gap>>,

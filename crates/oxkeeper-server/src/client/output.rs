@@ -5,6 +5,7 @@ use super::gate::SMALL_OUTPUT_BYTES;
 use super::port::ClientPort;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::connection::sender::Sender;
+use crate::shared::memory::CONNECTION_BYTES;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_types::Millis;
 
@@ -26,6 +27,8 @@ pub(super) struct Output {
     pub share: Option<usize>,
     /// The output that it may always have waiting, and that one turn may always add.
     pub allowance: usize,
+    /// What the socket holds, if that leaves no room in the share.
+    in_full_socket: usize,
 }
 
 impl Output {
@@ -39,6 +42,7 @@ impl Output {
             socket_unsent_extra: 0,
             share: None,
             allowance: SMALL_OUTPUT_BYTES,
+            in_full_socket: 0,
         }
     }
 
@@ -67,6 +71,7 @@ impl Output {
     #[cold]
     fn set_share(&mut self, share: Option<usize>) {
         self.share = share;
+        self.in_full_socket = 0;
         self.allowance = share
             .map_or(usize::MAX, |share| share / 2)
             .min(SMALL_OUTPUT_BYTES);
@@ -90,11 +95,12 @@ impl Output {
         }
 
         self.limit_socket(share);
-        if self.sender.socket.is_full() {
-            0
-        } else {
-            share / 2
+        if !self.sender.socket.is_full() {
+            return share / 2;
         }
+
+        self.in_full_socket = in_socket;
+        0
     }
 
     fn limit_socket(&self, bytes: usize) {
@@ -103,10 +109,23 @@ impl Output {
             .limit_unsent(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
-    /// Whether the response at `start` of the turn's output takes much memory that other responses
-    /// do not hold already.
+    /// The output that the client must read before it gets more. An event follows when it has.
     #[inline]
-    pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
+    pub(super) fn backlog(&self) -> usize {
+        self.sender.waiting() + self.in_full_socket
+    }
+
+    /// Whether a response of this size waits for room. It never does if an idle connection takes as
+    /// much.
+    #[inline]
+    pub(super) fn is_large(&self, bytes: usize) -> bool {
+        bytes > CONNECTION_BYTES as usize && bytes > self.allowance
+    }
+
+    /// The memory that the response at `start` of the turn's output takes, and that other responses do
+    /// not hold already.
+    #[inline]
+    pub(super) fn response_cost(&self, port: &ClientPort, out: &[u8], start: usize) -> usize {
         let memory = &port.core.memory;
         let mut bytes = out.len() - start;
         if !self.sender.splices.is_empty() && memory.are_buffers_half_full() {
@@ -115,7 +134,7 @@ impl Output {
             let copied: usize = shared().map(|buffer| buffer.len()).sum();
             bytes += memory.held().cost(shared()) + copied.min(self.socket_unsent_max);
         }
-        bytes > SMALL_OUTPUT_BYTES
+        bytes
     }
 
     /// Counts the socket's unsent output after each turn. Returns whether that has grown, and how
@@ -130,7 +149,8 @@ impl Output {
             return (false, None);
         }
 
-        let bytes = self.sender.measure_socket(self.allowance);
+        let negligible = port.core.memory.unmeasured_max().min(self.allowance);
+        let bytes = self.sender.measure_socket(negligible);
         if (bytes > 0 || self.socket_unsent_extra > 0) && self.share.is_none() {
             self.fit_socket_to_link(bytes);
         }

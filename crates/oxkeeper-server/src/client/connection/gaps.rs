@@ -6,7 +6,7 @@
 use super::Connection;
 use crate::client::end::End;
 use crate::client::gap::{Gap, Stage};
-use crate::client::gate::{Postponed, SMALL_OUTPUT_BYTES, wait_max};
+use crate::client::gate::{Postponed, wait_max};
 use crate::client::large_read::LargeReads;
 use crate::client::port::ClientPort;
 use crate::client::restriction::{deny_watch, is_watch_denied};
@@ -26,12 +26,11 @@ impl Connection {
     /// Whether the first gap needs another turn even if no event comes.
     #[inline]
     pub(super) fn can_fill_gap(&self) -> bool {
-        let sender = &self.output.sender;
-        sender.has_gaps()
+        self.output.sender.has_gaps()
             && !self.output.drops_backlog
             && match self.reads.gap.as_ref().and_then(|gap| gap.reason()) {
                 None => true,
-                Some(Wait::Output) => sender.waiting() == 0,
+                Some(Wait::Output) => self.output.backlog() == 0,
                 Some(_) => false,
             }
     }
@@ -89,7 +88,7 @@ impl Connection {
         let after_gap = self.output.sender.bytes_after_gaps() + self.link.postponed.bytes();
         let response_bytes = self.link.postponed.response_bytes().max(port.turn_work_max);
         let postponed = Postponed {
-            read: self.read_facts(port, bytes > SMALL_OUTPUT_BYTES, waited),
+            read: self.read_facts(port, self.output.is_large(bytes), waited),
             frees_memory: after_gap > bytes.min(port.turn_work_max),
             are_views_costly: memory.should_free_saved(),
             has_room_for_all: memory.have_buffers_room_for(response_bytes),

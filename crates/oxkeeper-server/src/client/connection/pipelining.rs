@@ -70,14 +70,14 @@ impl Connection {
         let expected = read
             .estimate(&port.serving.handover.read(), &port.serving.options)
             .unwrap_or(usize::MAX);
-        let is_large = expected > SMALL_OUTPUT_BYTES;
+        let is_large = self.output.is_large(expected);
 
         // One huge read must not fill the window of all other connections.
         let memory = &port.core.memory;
         let response_bytes = expected.min(memory.window() / HUGE_READS_MAX);
 
         // The window allows for several copies of a write, and a small response is held once.
-        let divisor = match (is_large, op) {
+        let divisor = match (expected > SMALL_OUTPUT_BYTES, op) {
             (false, _) => WRITE_COPIES,
             (true, OpCode::GetData) => SHARED_VALUE_DIVISOR,
             (true, _) => 1,

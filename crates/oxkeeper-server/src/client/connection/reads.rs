@@ -137,7 +137,11 @@ impl Connection {
 
         // The size is known only now, so a read that must wait takes its response back. A
         // setWatches cannot: a second attempt would lose the events that the first has found.
-        let is_large = served.is_none() || self.output.needs_room(port, out, start);
+        self.reads.response_cost = match served {
+            Some(_) => self.output.response_cost(port, out, start),
+            None => usize::MAX,
+        };
+        let is_large = self.output.is_large(self.reads.response_cost);
         if is_large
             && !matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
             && let Err(stop) = self.pass_gate(port, Demand::Read { is_large }, pass)

@@ -80,7 +80,8 @@ impl Connection {
             class_of(request.route, &self.output.sender.order),
         ) {
             (Route::Read(_), Class::Here) => Demand::Read {
-                is_large: self.flow.reason() == Some(Wait::Buffers),
+                is_large: self.flow.reason() == Some(Wait::Buffers)
+                    && self.output.is_large(self.reads.response_cost),
             },
             (Route::Read(_), Class::Core) => Demand::PipelinedRead { is_large: false },
             // An operator must be able to investigate the overload.
@@ -132,11 +133,7 @@ impl Connection {
 
     #[inline(always)]
     fn wait_of_read(&self, port: &ClientPort, is_large: bool, now: Millis) -> Option<Wait> {
-        if Read::is_negligible(
-            is_large,
-            self.output.sender.waiting(),
-            self.output.allowance,
-        ) {
+        if Read::is_negligible(is_large, self.output.backlog(), self.output.allowance) {
             return None;
         }
         self.read_facts(port, is_large, self.flow.waited(now))
@@ -147,7 +144,7 @@ impl Connection {
         let memory = &port.core.memory;
         Read {
             is_large,
-            unsent: self.output.sender.waiting(),
+            unsent: self.output.backlog(),
             allowance: self.output.allowance,
             is_client_blocked: self.flow.blockage.is_blocked(),
             are_buffers_half_full: memory.are_buffers_half_full(),
@@ -167,9 +164,11 @@ impl Connection {
                 .is_idle_for(time.0.unsigned_abs() * 1000, now)
                 && sender.socket.arrived() > 0
         };
-        self.flow
-            .blockage
-            .review(sender.waiting() > 0, || self.link.timeout(), is_stalled_for);
+        self.flow.blockage.review(
+            self.output.backlog() > 0,
+            || self.link.timeout(),
+            is_stalled_for,
+        );
     }
 
     #[inline]
@@ -265,6 +264,8 @@ impl Connection {
                 let session = self.protocol.session();
                 port.core.enqueue(Event::Lease(LeaseEvent::Wanted(session)));
             }
+            // Stuck clients must not keep the share in force.
+            Wait::Pipeline if self.output.share.is_some() => port.evict_stuck(),
             Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Output => {}
             Wait::Pace => {
                 self.flow

@@ -54,6 +54,10 @@ const SOCKET_UNSENT_BYTES_MAX: u32 = 1 << 20;
 /// It is small beside the memory of an idle connection.
 const CONNECTION_SHARE_MIN: usize = 512;
 
+/// Less output than this is not worth a system call to measure what is left of it, unless there is a
+/// crowd.
+const UNMEASURED_BYTES_MAX: usize = 16 << 10;
+
 /// The memory that a server stays within.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -145,6 +149,8 @@ pub(crate) struct MemoryState {
     window_cut: AtomicUsize,
     /// The same for the window that the leader or observer master has announced.
     leader_cut: AtomicUsize,
+    /// The same for [`UNMEASURED_BYTES_MAX`].
+    unmeasured_cut: AtomicUsize,
     /// What the snapshots in progress ask of writers. The core sets it.
     pub snapshot_pause: SharedPause,
     pub fixed_shares: OnceLock<FixedShares>,
@@ -212,6 +218,9 @@ impl MemoryState {
         self.ledger.set(Account::Listings, tree.listings);
         self.ledger.set(Account::Watches, watches);
         self.fit_window();
+
+        let cut = UNMEASURED_BYTES_MAX.saturating_sub(self.connection_share());
+        self.unmeasured_cut.store(cut, Relaxed);
     }
 
     /// The bytes that this server's clients may have in flight.
@@ -536,14 +545,19 @@ impl MemoryState {
         Some(self.connection_share())
     }
 
-    /// How much output a connection may have in its socket, and again outside it. `None` unless the
-    /// buffers are half full, and mostly with output. A crowd then fits in the other half, however
-    /// slow the server's link is.
+    /// How much output a connection may have. `None` unless the buffers are nearly full, and mostly
+    /// with output. A crowd then fits in the rest, however slow the server's link is.
     #[inline]
     pub(crate) fn output_share(&self) -> Option<usize> {
-        let is_short = self.are_buffers_half_full()
+        let is_short = self.are_buffers_nearly_full()
             && self.ledger.balance(Account::Input) < self.buffers() / 2;
         is_short.then(|| self.connection_share())
+    }
+
+    /// The output that a socket may hold without being counted, as of the last [`MemoryState::publish`].
+    #[inline]
+    pub(crate) fn unmeasured_max(&self) -> usize {
+        UNMEASURED_BYTES_MAX - self.unmeasured_cut.load(Relaxed)
     }
 
     fn connection_share(&self) -> usize {
@@ -604,6 +618,27 @@ mod tests {
             let total: u64 = Use::ALL.map(|by| memory.ledger.used_by(by)).iter().sum();
             assert!(total + BASE_BYTES <= LIMIT.bytes, "order {order}: {total}");
         }
+    }
+
+    #[test]
+    fn a_crowd_fits_in_what_nearly_full_buffers_leave() {
+        let memory = MemoryState::default();
+        memory.set_limit(LIMIT, 1 << 20);
+        memory
+            .ledger
+            .set(Account::Connections, 50_000 * CONNECTION_BYTES);
+        memory.publish(Memory::default(), 0);
+        let quarter = memory.buffers_max() / 4;
+        assert!(50_000 * memory.unmeasured_max() as u64 <= quarter);
+
+        let share = |input, output| {
+            memory.ledger.set(Account::Input, input);
+            memory.ledger.set(Account::Buffers, output);
+            memory.output_share()
+        };
+        assert_eq!(share(0, 3 * quarter), None);
+        assert_eq!(share(3 * quarter, quarter), None);
+        assert!(50_000 * share(1, 3 * quarter).unwrap() as u64 <= quarter);
     }
 
     #[test]
