@@ -59,17 +59,31 @@ def test_a_crowd_that_reloads_its_caches_keeps_its_connections(scope):
     equal(results(clients, 20), {0})
 
 
-@pytest.mark.parametrize("writes", [0, 1])
-def test_a_crowd_whose_sockets_are_full_keeps_its_connections(scope, writes):
-    """One client reads at a time, so the output for the others backs up as it does on a busy link."""
+def test_a_crowd_whose_sockets_are_full_keeps_its_connections(scope):
+    """One client reads at a time, so the output for the others backs up."""
     server = start(scope, 64)
     clients = connect(server, 1000)
     clients[0].pipeline(create(f"/{n}", 3000) for n in range(100))
-    requests = [put("/small", 10)] * writes + [get(f"/{n}") for n in range(100)]
+
+    send_together(server, clients, lambda _: [get(f"/{n}") for n in range(100)])
+    equal({client.result() for client in clients for _ in range(100)}, {0})
+    assert server.peak_mib() < 64
+
+
+@pytest.mark.needs("network")
+@pytest.mark.parametrize("writes", [0, 1])
+@pytest.mark.parametrize("size", [3000, VALUE])
+def test_a_crowd_behind_a_busy_link_keeps_its_connections(scope, size, writes):
+    """The link's queue drops nothing, and a client's socket holds all of its responses, so no client is ever stuck."""
+    raise_file_limit()
+    [server] = Cluster(scope).configure("o", "maxSessionTimeout=600000", memory_limit_mib=64, own_hosts=True).start()
+    clients = [server.client(timeout_ms=600_000) for _ in range(2000)]
+    clients[0].pipeline([create("/small", 10), create("/value", size)])
+    requests = [put("/small", 10)] * writes + [get("/value")] * (3 * VALUE // size)
+    server.host.run(*"tc qdisc add dev eth0 root tbf rate 400mbit burst 256k limit 200m".split())
 
     send_together(server, clients, lambda _: requests)
     equal({client.result() for client in clients for _ in requests}, {0})
-    assert server.peak_mib() < 64
 
 
 def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
