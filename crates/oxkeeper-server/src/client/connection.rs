@@ -220,7 +220,7 @@ impl Connection {
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.output.take_back(&self.link);
-        self.output.fit_to_share(port);
+        self.output.fit_to_share(port, self.flow.reason());
 
         let unsent_bytes = self.output.sender.waiting();
         let input_bytes = self.input.pending.len();

@@ -3,6 +3,7 @@
 
 use super::gate::SMALL_OUTPUT_BYTES;
 use super::port::ClientPort;
+use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::connection::sender::Sender;
 use crate::shared::memory::CONNECTION_BYTES;
@@ -29,6 +30,8 @@ pub(super) struct Output {
     pub allowance: usize,
     /// What the socket holds, if that leaves no room in the share.
     in_full_socket: usize,
+    /// A larger response waits for room. It is at least what an idle connection takes.
+    small_bytes: usize,
 }
 
 impl Output {
@@ -43,6 +46,7 @@ impl Output {
             share: None,
             allowance: SMALL_OUTPUT_BYTES,
             in_full_socket: 0,
+            small_bytes: SMALL_OUTPUT_BYTES,
         }
     }
 
@@ -61,10 +65,20 @@ impl Output {
 
     /// Bounds this turn's output.
     #[inline]
-    pub(super) fn fit_to_share(&mut self, port: &ClientPort) {
-        let share = port.core.memory.output_share();
+    pub(super) fn fit_to_share(&mut self, port: &ClientPort, wait: Option<Wait>) {
+        let memory = &port.core.memory;
+        let share = memory.output_share(|| {
+            let waits = matches!(wait, Some(Wait::Output | Wait::Buffers));
+            self.share.is_some() && (waits || self.backlog() > 0)
+        });
+
         if share.is_some() || self.share.is_some() {
             self.set_share(share);
+            self.small_bytes = if memory.are_buffers_nearly_full() {
+                self.allowance.max(CONNECTION_BYTES as usize)
+            } else {
+                SMALL_OUTPUT_BYTES
+            };
         }
     }
 
@@ -115,11 +129,9 @@ impl Output {
         self.sender.waiting() + self.in_full_socket
     }
 
-    /// Whether a response of this size waits for room. It never does if an idle connection takes as
-    /// much.
     #[inline]
     pub(super) fn is_large(&self, bytes: usize) -> bool {
-        bytes > CONNECTION_BYTES as usize && bytes > self.allowance
+        bytes > self.small_bytes
     }
 
     /// The memory that the response at `start` of the turn's output takes, and that other responses do
@@ -132,7 +144,7 @@ impl Output {
             // Each socket makes its own copy of a shared buffer.
             let shared = || self.sender.splices.since(start);
             let copied: usize = shared().map(|buffer| buffer.len()).sum();
-            bytes += memory.held().cost(shared()) + copied.min(self.socket_unsent_max);
+            bytes += copied.min(memory.held().cost(shared()) + self.socket_unsent_max);
         }
         bytes
     }

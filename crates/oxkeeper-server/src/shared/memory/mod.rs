@@ -547,10 +547,14 @@ impl MemoryState {
 
     /// How much output a connection may have. `None` unless the buffers are nearly full, and mostly
     /// with output. A crowd then fits in the rest, however slow the server's link is.
+    ///
+    /// A connection that `is_held_back` by its share keeps it down to half. It would otherwise take
+    /// all the room that appears, and the others' reads would wait until their deadline.
     #[inline]
-    pub(crate) fn output_share(&self) -> Option<usize> {
-        let is_short = self.are_buffers_nearly_full()
-            && self.ledger.balance(Account::Input) < self.buffers() / 2;
+    pub(crate) fn output_share(&self, is_held_back: impl FnOnce() -> bool) -> Option<usize> {
+        let is_short = self.are_buffers_half_full()
+            && self.ledger.balance(Account::Input) < self.buffers() / 2
+            && (self.are_buffers_nearly_full() || is_held_back());
         is_short.then(|| self.connection_share())
     }
 
@@ -634,11 +638,14 @@ mod tests {
         let share = |input, output| {
             memory.ledger.set(Account::Input, input);
             memory.ledger.set(Account::Buffers, output);
-            memory.output_share()
+            [false, true].map(|is_held_back| memory.output_share(|| is_held_back))
         };
-        assert_eq!(share(0, 3 * quarter), None);
-        assert_eq!(share(3 * quarter, quarter), None);
-        assert!(50_000 * share(1, 3 * quarter).unwrap() as u64 <= quarter);
+        let bytes = share(1, 3 * quarter)[0].expect("the buffers are nearly full");
+        assert!(50_000 * bytes as u64 <= quarter);
+
+        assert_eq!(share(0, 3 * quarter), [None, Some(bytes)]);
+        assert_eq!(share(0, 2 * quarter), [None, None]);
+        assert_eq!(share(3 * quarter, quarter), [None, None]);
     }
 
     #[test]
