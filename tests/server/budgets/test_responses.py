@@ -80,7 +80,7 @@ def test_a_crowd_behind_a_busy_link_keeps_its_connections(scope, size, writes):
     clients = [server.client(timeout_ms=600_000) for _ in range(2000)]
     clients[0].pipeline([create("/small", 10), create("/value", size)])
     requests = [put("/small", 10)] * writes + [get("/value")] * (3 * VALUE // size)
-    server.host.run(*"tc qdisc add dev eth0 root tbf rate 400mbit burst 256k limit 200m".split())
+    server.host.run("tc", "-batch", "-", script="qdisc add dev eth0 root tbf rate 400mbit burst 256k limit 200m")
 
     send_together(server, clients, lambda _: requests)
     equal({client.result() for client in clients for _ in requests}, {0})
