@@ -256,7 +256,7 @@ fn a_pipelined_read_waits_for_memory_and_not_for_the_quorum() {
         &[
             (
                 "slow quorum",
-                |p| (p.bytes, p.write_bytes) = (WINDOW, 3 * WINDOW),
+                |p| (p.bytes, p.write_bytes, p.room.to_commit) = (WINDOW, WINDOW, 1),
                 None,
             ),
             ("its share", |p| p.bytes = 2 * WINDOW, pipeline),
