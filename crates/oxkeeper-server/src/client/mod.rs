@@ -30,6 +30,7 @@ mod restriction;
 pub(crate) mod sasl;
 pub(crate) mod scratch;
 pub mod sender;
+mod tentative_watch;
 pub mod throttle;
 
 pub use descriptor_budget::connections_under_limit;

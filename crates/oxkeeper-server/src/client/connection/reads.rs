@@ -10,6 +10,7 @@ use crate::client::port::ClientPort;
 use crate::client::protocol::Request;
 use crate::client::restriction::{deny_watch, is_watch_denied};
 use crate::client::scratch::Buffers;
+use crate::client::tentative_watch::TentativeWatch;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::server_state::LockedWatches;
 use crate::util::clock::to_millis;
@@ -119,16 +120,17 @@ impl Connection {
         let mut splices = std::mem::take(&mut self.output.sender.splices);
         let spliced_before = splices.bytes();
         let shared = Some(&mut splices);
+        let watch = TentativeWatch::on(LockedWatches(&port.serving.watches));
         // `None` if the read is too large for one turn.
         let served = match (&self.reads.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
-            (_, Some(read)) => self.with_read_context(port, namespaces, |context| {
+            (_, Some(read)) => self.with_read_context(port, &watch, namespaces, |context| {
                 read.serve_shared(state, context, request, out, shared)
             }),
             _ if port.keeper.serves_flags(request) => {
                 Some((self.read_keeper_flags(port, state, request, out), 0))
             }
-            _ => self.with_read_context(port, namespaces, |context| {
+            _ => self.with_read_context(port, &watch, namespaces, |context| {
                 state.read_shared(context, request, out, shared)
             }),
         };
@@ -148,6 +150,7 @@ impl Connection {
         {
             out.truncate(start);
             self.output.sender.splices.truncate(start);
+            watch.take_back(self.link.conn);
             return Err(stop);
         }
 
@@ -181,11 +184,12 @@ impl Connection {
 
     /// Calls `read` with what the replica needs to serve this connection.
     #[inline]
-    pub(super) fn with_read_context<T>(
+    pub(super) fn with_read_context<W, T>(
         &self,
         port: &ClientPort,
+        watches: &W,
         reads: &mut Namespaces,
-        read: impl FnOnce(ReadContext<LockedWatches>) -> T,
+        read: impl FnOnce(ReadContext<W>) -> T,
     ) -> T {
         let caller = &Caller {
             conn: self.link.conn,
@@ -193,7 +197,6 @@ impl Connection {
             auth: self.protocol.ids(),
         };
         let options = &port.serving.options;
-        let watches = &LockedWatches(&port.serving.watches);
         read(ReadContext {
             options,
             caller,
@@ -223,7 +226,8 @@ impl Connection {
             return Err(Wait::Order);
         }
 
-        let read = self.with_read_context(port, reads, |context| match keeper {
+        let watches = &LockedWatches(&port.serving.watches);
+        let read = self.with_read_context(port, watches, reads, |context| match keeper {
             Some(read) => SlicedRead::begin_keeper(state, context, request, read),
             None => SlicedRead::begin(state, context, request),
         });
@@ -279,9 +283,12 @@ impl Connection {
             Slice::More
         } else {
             let mut reads = lock(&port.metrics.io[self.link.thread].reads);
-            self.with_read_context(port, &mut reads, |context| {
-                running.read.advance_shared(&state, context)
-            })
+            self.with_read_context(
+                port,
+                &LockedWatches(&port.serving.watches),
+                &mut reads,
+                |context| running.read.advance_shared(&state, context),
+            )
         };
         drop(state);
 
