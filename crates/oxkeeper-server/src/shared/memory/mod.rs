@@ -545,15 +545,19 @@ impl MemoryState {
         Some(self.connection_share())
     }
 
-    /// How much output a connection may have. `None` unless the buffers are nearly full, and mostly
-    /// with output. A crowd then fits in the rest, however slow the server's link is.
+    /// How much output a connection may have. `None` unless the buffers are nearly full, and output
+    /// has taken more than is left. A crowd then fits in the rest, however slow the server's link is.
     ///
     /// A connection that `is_held_back` by its share keeps it down to half. It would otherwise take
     /// all the room that appears, and the others' reads would wait until their deadline.
     #[inline]
     pub(crate) fn output_share(&self, is_held_back: impl FnOnce() -> bool) -> Option<usize> {
+        let output = || {
+            self.buffers()
+                .saturating_sub(self.ledger.balance(Account::Input))
+        };
         let is_short = self.are_buffers_half_full()
-            && self.ledger.balance(Account::Input) < self.buffers() / 2
+            && output() > self.buffers_max().saturating_sub(self.buffers())
             && (self.are_buffers_nearly_full() || is_held_back());
         is_short.then(|| self.connection_share())
     }
@@ -645,7 +649,8 @@ mod tests {
 
         assert_eq!(share(0, 3 * quarter), [None, Some(bytes)]);
         assert_eq!(share(0, 2 * quarter), [None, None]);
-        assert_eq!(share(3 * quarter, quarter), [None, None]);
+        assert_eq!(share(3 * quarter, quarter / 4), [None, None]);
+        assert_eq!(share(3 * quarter, quarter * 3 / 4), [Some(bytes); 2]);
     }
 
     #[test]
