@@ -5,6 +5,10 @@ use std::io;
 use std::net::TcpStream;
 use std::time::Duration;
 
+/// The offset of the segment size in [`tcp_info`].
+#[cfg(target_os = "linux")]
+const SND_MSS_AT: usize = 16;
+
 /// How a connection's output reaches the peer.
 pub(crate) struct Delivery {
     /// Written, and not yet received by the peer.
@@ -71,24 +75,46 @@ pub(crate) fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
     Ok(tcp_info(socket)?[RETRANSMITS_AT] > 0)
 }
 
-/// Probes of a closed window do not count as sent data.
 #[cfg(target_os = "linux")]
 pub(crate) fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
     const LAST_DATA_SENT_AT: usize = 44;
+    const LAST_ACK_RECEIVED_AT: usize = 56;
+    const SND_WND_AT: usize = 228;
 
     let info = tcp_info(socket)?;
-    let idle_millis = u32::from_ne_bytes(
-        *info[LAST_DATA_SENT_AT..]
-            .first_chunk()
-            .expect("it is within the struct"),
-    );
-    Ok(Duration::from_millis(idle_millis.into()) < period || !has_unsent(socket)?)
+    let int = |at: usize| u32::from_ne_bytes(*info[at..].first_chunk().expect("it is a field"));
+    let progress = Progress {
+        since_data_sent: Duration::from_millis(int(LAST_DATA_SENT_AT).into()),
+        since_ack_received: Duration::from_millis(int(LAST_ACK_RECEIVED_AT).into()),
+        is_window_open: int(SND_WND_AT) >= int(SND_MSS_AT),
+    };
+    Ok(progress.is_draining(period) || !has_unsent(socket)?)
+}
+
+#[cfg(target_os = "linux")]
+struct Progress {
+    /// Probes of a closed window do not count.
+    since_data_sent: Duration,
+    since_ack_received: Duration,
+    /// A peer that has stopped reading closes it. Linux reports it since 5.4.
+    is_window_open: bool,
+}
+
+#[cfg(target_os = "linux")]
+impl Progress {
+    /// Retransmissions back off for several seconds. A host that is silent for longer may be gone.
+    const SILENT_PERIODS_MAX: u32 = 5;
+
+    fn is_draining(&self, period: Duration) -> bool {
+        let waits_for_network =
+            self.is_window_open && self.since_ack_received < period * Self::SILENT_PERIODS_MAX;
+        self.since_data_sent < period || waits_for_network
+    }
 }
 
 /// `None` until the kernel has measured it, which old kernels and some sandboxes never do.
 #[cfg(target_os = "linux")]
 pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
-    const SND_MSS_AT: usize = 16;
     const SACKED_AT: usize = 28;
     const RTT_AT: usize = 68;
     const BYTES_ACKED_AT: usize = 120;
@@ -114,12 +140,12 @@ pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
     })
 }
 
-/// `struct tcp_info` through `tcpi_delivery_rate`. Fields that the kernel lacks are zero.
+/// `struct tcp_info` through `tcpi_snd_wnd`. Fields that the kernel lacks are zero.
 #[cfg(target_os = "linux")]
-fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
+fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 232]> {
     use std::os::fd::AsRawFd;
 
-    let mut info = [0_u8; 168];
+    let mut info = [0_u8; 232];
     let mut length = info.len() as libc::socklen_t;
     // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
     let result = unsafe {
@@ -172,4 +198,27 @@ pub(crate) fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
     Ok(false)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_is_stuck_if_the_peer_has_stopped_reading_or_is_gone() {
+        for (peer, sent_secs, ack_secs, is_window_open, is_draining) in [
+            ("reads slowly", 1, 1, false, true),
+            ("has stopped reading", 2, 0, false, false),
+            ("loses packets", 3, 6, true, true),
+            ("is gone", 3, 10, true, false),
+        ] {
+            let progress = Progress {
+                since_data_sent: Duration::from_secs(sent_secs),
+                since_ack_received: Duration::from_secs(ack_secs),
+                is_window_open,
+            };
+            let period = Duration::from_secs(2);
+            assert_eq!(progress.is_draining(period), is_draining, "it {peer}");
+        }
+    }
 }
