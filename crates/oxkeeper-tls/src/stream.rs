@@ -305,6 +305,16 @@ impl Stream {
             + rustix::io::ioctl_fionread(&self.socket).unwrap_or(0) as usize
     }
 
+    /// About how much ciphertext at most waits for room in the socket. Not API.
+    #[doc(hidden)]
+    pub fn unsent_bytes(&self) -> usize {
+        let session = self.session();
+        match &session.connection {
+            Some(connection) if connection.wants_write() => session.withheld,
+            _ => 0,
+        }
+    }
+
     /// Whether the last read consumed everything, so that new input will raise a socket event.
     pub fn is_emptied(&self) -> bool {
         self.emptied.load(Ordering::Relaxed)

@@ -198,11 +198,16 @@ impl TcpStream {
             .is_some_and(|socket| !send_queue::is_writable(socket).unwrap_or(true))
     }
 
-    /// The output that the kernel has yet to send. It is known only on Linux. Not API.
+    /// The output that TLS and the kernel have yet to send. The kernel's is known only on Linux. Not
+    /// API.
     #[doc(hidden)]
     pub fn unsent_bytes(&self) -> usize {
-        self.kernel_socket()
-            .map_or(0, |socket| send_queue::unsent_bytes(socket).unwrap_or(0))
+        let in_kernel = |socket| send_queue::unsent_bytes(socket).unwrap_or(0);
+        match &self.0 {
+            Stream::Real(socket) => in_kernel(socket),
+            Stream::Simulated(_) => 0,
+            Stream::Secured(secured) => secured.unsent_bytes() + in_kernel(secured.socket()),
+        }
     }
 
     /// How much unsent output it takes to keep a long link busy, if the socket now holds `unsent`.
@@ -244,8 +249,8 @@ impl TcpStream {
             .is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
     }
 
-    /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot
-    /// tell. Not API.
+    /// Whether the kernel has sent all output, or some of it within `period`, or waits for the network
+    /// and not for the peer to read. False where it cannot tell. Not API.
     #[doc(hidden)]
     pub fn is_draining(&self, period: Duration) -> bool {
         self.kernel_socket()

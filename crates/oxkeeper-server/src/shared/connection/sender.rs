@@ -144,10 +144,10 @@ impl Sender {
     }
 
     /// The output that the socket has accepted but not sent. Up to `negligible` bytes are not worth a
-    /// system call.
+    /// system call. Under TLS, a write that has blocked keeps more than it reports.
     #[inline]
     pub(crate) fn measure_socket(&mut self, negligible: usize) -> usize {
-        if self.unmeasured <= negligible {
+        if self.unmeasured <= negligible && !self.is_blocked {
             return 0;
         }
 
