@@ -2,10 +2,12 @@
 
 import signal
 import socket
+import ssl
 
 import pytest
 
 from harness import wire
+from harness.certificates import certificate, stores
 from harness.checks import equal, wait
 from harness.cluster import Cluster
 from harness.ports import raise_file_limit
@@ -70,20 +72,72 @@ def test_a_crowd_whose_sockets_are_full_keeps_its_connections(scope):
     assert server.peak_mib() < 64
 
 
-@pytest.mark.needs("network")
-@pytest.mark.parametrize("writes", [0, 1])
-@pytest.mark.parametrize("size", [3000, VALUE])
-def test_a_crowd_behind_a_busy_link_keeps_its_connections(scope, size, writes):
-    """The link's queue drops nothing, and a client's socket holds all of its responses, so no client is ever stuck."""
+def start_on_own_host(scope, *settings):
     raise_file_limit()
-    [server] = Cluster(scope).configure("o", "maxSessionTimeout=600000", memory_limit_mib=64, own_hosts=True).start()
-    clients = [server.client(timeout_ms=600_000) for _ in range(2000)]
-    clients[0].pipeline([create("/small", 10), create("/value", size)])
-    requests = [put("/small", 10)] * writes + [get("/value")] * (3 * VALUE // size)
+    cluster = Cluster(scope).configure("o", "maxSessionTimeout=600000", *settings, memory_limit_mib=64, own_hosts=True)
+    [server] = cluster.start()
+    return server
+
+
+def read_behind_busy_link(server, clients, requests):
+    """The link's queue drops nothing, and a client's socket holds all of its responses, so no client is ever stuck."""
     server.host.run("tc", "-batch", "-", script="qdisc add dev eth0 root tbf rate 400mbit burst 256k limit 200m")
 
     send_together(server, clients, lambda _: requests)
     equal({client.result() for client in clients for _ in requests}, {0})
+
+
+@pytest.mark.needs("network")
+@pytest.mark.parametrize("writes", [0, 1])
+@pytest.mark.parametrize("size", [3000, VALUE])
+def test_a_crowd_behind_a_busy_link_keeps_its_connections(scope, size, writes):
+    server = start_on_own_host(scope)
+    clients = [server.client(timeout_ms=600_000) for _ in range(2000)]
+    clients[0].pipeline([create("/small", 10), create("/value", size)])
+
+    read_behind_busy_link(server, clients, [put("/small", 10)] * writes + [get("/value")] * (3 * VALUE // size))
+
+
+@pytest.mark.needs("network")
+def test_a_crowd_keeps_its_connections_while_slow_uploads_fill_the_buffers(scope):
+    server = start_on_own_host(scope)
+    clients = [server.client(timeout_ms=600_000) for _ in range(1000)]
+    clients[0].pipeline([create("/value", 3000)])
+    for _ in range(30):
+        server.client(timeout_ms=600_000).socket.sendall(wire.frame(put("/value", 500_000))[:-1])
+
+    read_behind_busy_link(server, clients, [get("/value")] * 15)
+
+
+@pytest.mark.needs("network")
+@pytest.mark.needs("openssl")
+def test_a_crowd_with_tls_behind_a_busy_link_keeps_its_connections(scope):
+    pem = certificate(scope, "server")
+    server = start_on_own_host(scope, "client.portUnification=true", "ssl.clientAuth=none", stores(pem, "ssl"))
+    # A socket takes only a part of a response, as a new one does under CUBIC.
+    server.host.run("tee", "/proc/sys/net/ipv4/tcp_wmem", script="4096 16384 16384")
+    tls = ssl.create_default_context(cafile=pem)
+    tls.check_hostname = False
+    clients = [server.client(timeout_ms=600_000, tls=tls) for _ in range(1100)]
+    clients[0].pipeline([create("/value", 100_000)])
+    for client in clients:
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 200_000)
+
+    read_behind_busy_link(server, clients, [get("/value")])
+    assert server.peak_mib() < 40, "the responses were encrypted without room for them"
+
+
+def test_a_read_that_waits_for_buffers_gets_its_response_before_its_event(scope):
+    server = start(scope, 64)
+    reader, writer, *paused = connect(server, 302)
+    writer.pipeline([create("/large", 50_000)])
+    send_together(server, paused, lambda _: [get("/value")] * 30)
+    writer.pipeline([put("/small", 10)])
+
+    reader.send([wire.operation(wire.GET_DATA, "/large", b"\1")])
+    for path in ["/small"] * 10 + ["/large"]:
+        writer.pipeline([put(path, 10)])
+    equal(int.from_bytes(reader.read_frame()[:4], "big", signed=True), reader.xid)
 
 
 def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
