@@ -82,6 +82,8 @@ def start_on_own_host(scope, *settings):
 def read_behind_busy_link(server, clients, requests):
     """The link's queue drops nothing, and a client's socket holds all of its responses, so no client is ever stuck."""
     server.host.run("tc", "-batch", "-", script="qdisc add dev eth0 root tbf rate 400mbit burst 256k limit 200m")
+    for client in clients:
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 200_000)
 
     send_together(server, clients, lambda _: requests)
     equal({client.result() for client in clients for _ in requests}, {0})
@@ -110,6 +112,16 @@ def test_a_crowd_keeps_its_connections_while_slow_uploads_fill_the_buffers(scope
 
 
 @pytest.mark.needs("network")
+def test_a_crowd_that_has_missed_events_keeps_its_connections(scope):
+    server = start_on_own_host(scope)
+    clients = [server.client(timeout_ms=600_000) for _ in range(500)]
+    paths = [f"/{n:060}" for n in range(1000)]
+
+    # Each watch gets an event, because its node does not exist.
+    read_behind_busy_link(server, clients, [wire.set_watches(paths, exist=False)])
+
+
+@pytest.mark.needs("network")
 @pytest.mark.needs("openssl")
 def test_a_crowd_with_tls_behind_a_busy_link_keeps_its_connections(scope):
     pem = certificate(scope, "server")
@@ -120,8 +132,6 @@ def test_a_crowd_with_tls_behind_a_busy_link_keeps_its_connections(scope):
     tls.check_hostname = False
     clients = [server.client(timeout_ms=600_000, tls=tls) for _ in range(1100)]
     clients[0].pipeline([create("/value", 100_000)])
-    for client in clients:
-        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 200_000)
 
     read_behind_busy_link(server, clients, [get("/value")])
     assert server.peak_mib() < 40, "the responses were encrypted without room for them"
