@@ -24,7 +24,7 @@ use crate::interface::step::Step;
 use crate::pipeline::flight::Flight;
 use oxkeeper_proto::extension::capability::TRANSFER;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
 use oxkeeper_zab::{LinkId, Zab, ZabSettings};
 
@@ -153,6 +153,10 @@ impl Transfer {
         input: Event,
     ) -> Option<Event> {
         if self.holds(&input, zab, clients) {
+            // The packet counts as activity now, because it is dropped if its link closes.
+            if let Some(session) = session_of(&input).filter(|_| zab.leader_link().is_none()) {
+                clients.sessions_mut().touch_global(session, now.monotonic);
+            }
             clients.hold(input);
             return None;
         }
@@ -638,4 +642,16 @@ impl Transfer {
 /// response.
 fn is_drained(clients: &Clients, flight: &Flight) -> bool {
     flight.is_empty() && !clients.awaits_leader()
+}
+
+/// The session for which a learner has sent this packet.
+fn session_of(input: &Event) -> Option<SessionId> {
+    let Event::Peer(oxkeeper_zab::Event::Packet { packet, .. }) = input else {
+        return None;
+    };
+    match packet {
+        Packet::Request { request, .. } => Some(request.session),
+        Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(*session),
+        _ => None,
+    }
 }
