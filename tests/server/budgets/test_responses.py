@@ -98,6 +98,7 @@ def test_a_crowd_behind_a_busy_link_keeps_its_connections(scope, size, writes):
     clients[0].pipeline([create("/small", 10), create("/value", size)])
 
     read_behind_busy_link(server, clients, [put("/small", 10)] * writes + [get("/value")] * (3 * VALUE // size))
+    assert server.peak_mib() < 64
 
 
 @pytest.mark.needs("network")
