@@ -336,6 +336,11 @@ pub const FLOORS: &[Floor] = &[
         "writers had to keep their rate while all spare members lagged",
     ),
     floor(
+        "permits under faults",
+        100,
+        "learners needed a permit for a large write while faults went on",
+    ),
+    floor(
         "resumptions behind a fence",
         1,
         "clients of a congested ZooKeeper learner resumed their sessions after a denial",

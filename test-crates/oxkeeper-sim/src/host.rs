@@ -6,6 +6,7 @@
 
 use crate::clock::Clock;
 use crate::conf_dir::ConfDir;
+use crate::fault::limited::has_memory_limit;
 use crate::fault::volumes::Volumes;
 use crate::machine::{Pace, PacedDisk};
 use crate::mutants::Mutant;
@@ -280,7 +281,7 @@ impl Host {
             list: options.ensemble(),
             proposed: None,
             list_before: None,
-            memory_limit: None,
+            memory_limit: has_memory_limit(options).then_some(settings::MEMORY_LIMIT_BYTES),
             settings: None,
             kept: (options.mutant == Some(Mutant::OldListKept)).then(|| options.ensemble()),
         };

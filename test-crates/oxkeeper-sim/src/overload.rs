@@ -7,8 +7,15 @@ use crate::variants::{Members, Others};
 pub use crate::variants::Overload;
 
 impl RunOptions {
-    /// Adapts a seed's options so that its run is short and has this overload.
+    /// Adapts a seed's options so that its run has this overload, and is short if that suffices.
     pub fn with_overload(self, overload: Overload) -> RunOptions {
+        if overload == Overload::LimitedMemory {
+            return RunOptions {
+                overload: Some(overload),
+                ..RunOptions::plain(self.seed)
+            };
+        }
+
         let options = RunOptions {
             overload: Some(overload),
             clients: self.clients.max(3),

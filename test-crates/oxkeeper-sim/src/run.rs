@@ -162,6 +162,7 @@ impl World {
             && (self.options.always_operates || self.run_drills())
             && self.wait_until_caught_up();
         if has_converged {
+            self.expect_ledgers_at_rest();
             self.check_final_state();
         }
     }

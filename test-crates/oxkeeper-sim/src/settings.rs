@@ -125,8 +125,14 @@ fn config(options: &RunOptions, host: &Host) -> Configuration {
     config.expect("the simulator's own configuration is sound")
 }
 
+/// It leaves about 3 MiB beyond what the program itself is allowed.
+pub(crate) const MEMORY_LIMIT_BYTES: u64 = 15 << 20;
+
 /// Under a memory limit, each use has room for a few requests of this size.
 pub(crate) const LIMITED_FRAME_BYTES: usize = 128 << 10;
+
+/// Such a request has room for this value.
+pub(crate) const LIMITED_VALUE_BYTES_MAX: usize = 120 << 10;
 
 pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let mut config = config(options, host);

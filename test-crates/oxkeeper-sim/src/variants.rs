@@ -64,4 +64,6 @@ pub enum Overload {
     LaggingMembers,
     /// A client of each voter and of ten observers writes the largest values.
     LargeWrites,
+    /// The servers have a memory limit throughout, and large writes are in flight during the faults.
+    LimitedMemory,
 }

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use oxkeeper_proto::client::keeper::Extension;
 use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_SET_WATCHES};
 use oxkeeper_proto::frame::{self, Frame};
+use oxkeeper_proto::internal::Permit;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_replica::output::Mode;
@@ -82,6 +83,10 @@ impl World {
                     .as_ref()
                     .is_some_and(|running| running.mode == Mode::Leader);
                 for packet in packets(bytes, in_snapshot) {
+                    if Permit::decode(&packet) == Some(Permit::Given) && !self.faults_ended {
+                        self.check.count("permits under faults");
+                    }
+
                     self.check.on_commit_notice(h, &packet);
                     if leads {
                         self.check.on_commit_notice(*leader, &packet);

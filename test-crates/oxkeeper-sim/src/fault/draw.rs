@@ -38,6 +38,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(super::failover::plan(options));
     faults.extend(super::transport::plan(options));
     faults.extend(super::watch_budgets::plan(options));
+    faults.extend(super::limited::plan(options, &faults));
 
     faults
 }
@@ -254,6 +255,7 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         | Protocol(_)
         | Corruption { .. }
         | WatchBudget(_)
+        | LargeWrites { .. }
         | Burst(_) => true,
     }
 }

@@ -7,6 +7,7 @@ mod leases;
 mod overload;
 
 use super::kinds::Target;
+use super::limited::has_memory_limit;
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Message};
 use crate::swarm::RunOptions;
@@ -180,6 +181,8 @@ impl Drill {
             }
             Drill::FollowerRefused => holds && timeout_ms >= SESSION_MS_MIN,
             Drill::NewAddress | Drill::Partition => is_stable,
+            // Both leave more output unread than a memory limit has room for.
+            Drill::SlowReader | Drill::BlockedSender if has_memory_limit(options) => false,
             Drill::SlowReader => options.counter_max().is_none(),
             Drill::BlockedSender => overload::fits_blocked_sender(options),
             Drill::BulkWriter => is_stable && overload::fits_bulk_writer(options),
@@ -266,7 +269,7 @@ impl Drill {
             Some(Overload::LargeWrites) => drills = vec![Drill::LargeWrites],
             Some(Overload::LaggingMembers) => drills = vec![Drill::LaggingMembers],
             Some(Overload::FullTree | Overload::Watches) => drills.clear(),
-            None => {}
+            Some(Overload::LimitedMemory) | None => {}
         }
         if let Some(drill) = options.mutant.and_then(Drill::of_mutant) {
             drills = vec![drill];

@@ -170,6 +170,10 @@ pub enum Fault {
     Protocol(ProtocolFault),
     /// Not a failure: many clients submit requests to one server at once.
     Burst(Burst),
+    /// Not a failure: all clients write large values to servers with a memory limit.
+    LargeWrites {
+        seed: u64,
+    },
     ClientMoves {
         client: usize,
     },

@@ -20,7 +20,11 @@ pub(crate) fn is_limited(options: &RunOptions) -> bool {
     match (options.mutant, options.overload) {
         (Some(mutant), _) => mutant == Mutant::MemoryBudgetIgnored,
         (None, Some(overload)) => overload == Overload::FullTree,
-        (None, None) => options.wide && Rng::named(options.seed, "memory limits").chance(25),
+        (None, None) => {
+            // Only these runs reach the fence for a ZooKeeper learner.
+            let percent = if Others::of(options).members { 75 } else { 25 };
+            options.wide && Rng::named(options.seed, "memory limits").chance(percent)
+        }
     }
 }
 

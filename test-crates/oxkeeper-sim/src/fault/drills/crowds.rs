@@ -5,12 +5,10 @@ use super::overload::{BULK, NODE, QUIET, STEP_US};
 use super::{read_timeout_us, sync_us};
 use crate::fault::kinds::Target;
 use crate::network::ConnKey;
+use crate::settings::LIMITED_VALUE_BYTES_MAX;
 use crate::workload::Writer;
 use crate::world::{Crash, World};
 use oxkeeper_types::internal::Rng;
-
-/// The largest request that a server with a memory limit takes has room for this value.
-const VALUE_BYTES_MAX: usize = 120 << 10;
 
 /// Together, these writes are several times what the memory limit leaves.
 const IMPATIENT_CLIENTS: u64 = 100;
@@ -80,7 +78,7 @@ impl World {
         let quiet_at = self.now + self.options.session_timeout_ms * 500;
         while self.now < quiet_at && self.run_crowd_step(&mut writers, crowd_bytes) {}
 
-        let quiet_bytes = *r.pick(&[100, 70_000, VALUE_BYTES_MAX]);
+        let quiet_bytes = *r.pick(&[100, 70_000, LIMITED_VALUE_BYTES_MAX]);
         self.submit_set(QUIET, NODE, vec![b'q'; quiet_bytes]);
         let gives_up_at = self.now + read_timeout_us(&self.options);
         while !self.clients[QUIET].is_idle()
@@ -208,12 +206,12 @@ impl World {
 
         // At this rate, a round takes a third of the time that a client waits.
         let patience_us = read_timeout_us(&self.options);
-        let bytes_per_second = (members * VALUE_BYTES_MAX) as u64 * 3_000_000 / patience_us;
+        let bytes_per_second = (members * LIMITED_VALUE_BYTES_MAX) as u64 * 3_000_000 / patience_us;
         let links = self.slow_links(leader, 0..self.options.voters, 1, bytes_per_second);
 
         for _ in 0..ROUNDS {
             for writer in &mut writers {
-                self.write_as(writer, NODE, VALUE_BYTES_MAX);
+                self.write_as(writer, NODE, LIMITED_VALUE_BYTES_MAX);
             }
 
             let gives_up_at = self.now + patience_us;
@@ -293,7 +291,11 @@ impl World {
         self.wait_for_responses(BULK);
         self.submit_delete(BULK, NODE);
         self.wait_for_responses(BULK);
+        self.expect_ledgers_at_rest();
+    }
 
+    /// Leak: without load, no server keeps memory for writes, buffers or snapshots.
+    pub(crate) fn expect_ledgers_at_rest(&mut self) {
         let busy = |world: &World| {
             let mut ledgers = (0..world.hosts.len()).filter_map(|h| Some((h, world.ledger_of(h)?)));
             ledgers.find(|(h, ledger)| !world.check.is_at_rest(*h, *ledger))

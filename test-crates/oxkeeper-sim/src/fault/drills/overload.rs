@@ -6,6 +6,7 @@ use crate::fault::kinds::Target;
 use crate::knobs::Knobs;
 use crate::machine;
 use crate::network::{ConnKey, Kind, Side};
+use crate::settings::MEMORY_LIMIT_BYTES;
 use crate::swarm::RunOptions;
 use crate::world::{Crash, World};
 use oxkeeper_types::internal::Rng;
@@ -32,9 +33,6 @@ const GETS: usize = 112;
 
 /// The first write can already meet the deadlock, and each is logged by every server.
 const WRITE_BACKS: usize = 3;
-
-/// It leaves about 3 MiB beyond what the program itself is allowed.
-const MEMORY_LIMIT_BYTES: u64 = 15 << 20;
 
 /// A server may let writes below 2 KiB pass larger ones.
 const SMALL_WRITE_BYTES: usize = 1800;
