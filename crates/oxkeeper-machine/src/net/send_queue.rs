@@ -5,7 +5,7 @@ use std::io;
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// The offset of the segment size in [`tcp_info`].
+/// The offset of the segment size in [`TcpInfo`].
 #[cfg(target_os = "linux")]
 const SND_MSS_AT: usize = 16;
 
@@ -72,7 +72,7 @@ pub(crate) fn unacked_bytes(socket: &TcpStream) -> io::Result<usize> {
 #[cfg(target_os = "linux")]
 pub(crate) fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
     const RETRANSMITS_AT: usize = 2;
-    Ok(tcp_info(socket)?[RETRANSMITS_AT] > 0)
+    Ok(tcp_info(socket)?.0[RETRANSMITS_AT] > 0)
 }
 
 #[cfg(target_os = "linux")]
@@ -82,11 +82,10 @@ pub(crate) fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bo
     const SND_WND_AT: usize = 228;
 
     let info = tcp_info(socket)?;
-    let int = |at: usize| u32::from_ne_bytes(*info[at..].first_chunk().expect("it is a field"));
     let progress = Progress {
-        since_data_sent: Duration::from_millis(int(LAST_DATA_SENT_AT).into()),
-        since_ack_received: Duration::from_millis(int(LAST_ACK_RECEIVED_AT).into()),
-        is_window_open: int(SND_WND_AT) >= int(SND_MSS_AT),
+        since_data_sent: Duration::from_millis(info.int(LAST_DATA_SENT_AT).into()),
+        since_ack_received: Duration::from_millis(info.int(LAST_ACK_RECEIVED_AT).into()),
+        is_window_open: info.int(SND_WND_AT) >= info.int(SND_MSS_AT),
     };
     Ok(progress.is_draining(period) || !has_unsent(socket)?)
 }
@@ -122,27 +121,37 @@ pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
     const DELIVERY_RATE_AT: usize = 160;
 
     let info = tcp_info(socket).ok()?;
-    let int = |at: usize| info[at..].first_chunk().copied().map(u32::from_ne_bytes);
-    let long = |at: usize| info[at..].first_chunk().copied().map(u64::from_ne_bytes);
-    let segment_bytes = int(SND_MSS_AT)? as usize;
-
+    let segment_bytes = info.int(SND_MSS_AT) as usize;
+    let rtt_min_micros = Some(info.int(MIN_RTT_AT)).filter(|micros| *micros != u32::MAX)?;
     let unacked = unacked_bytes(socket).ok()?;
 
     Some(Delivery {
-        pending_bytes: unacked.saturating_sub(int(SACKED_AT)? as usize * segment_bytes),
-        acked_bytes: long(BYTES_ACKED_AT)?,
+        pending_bytes: unacked.saturating_sub(info.int(SACKED_AT) as usize * segment_bytes),
+        acked_bytes: info.long(BYTES_ACKED_AT),
         segment_bytes,
-        rtt_min: Duration::from_micros(
-            int(MIN_RTT_AT).filter(|micros| *micros != u32::MAX)?.into(),
-        ),
-        rtt: Duration::from_micros(int(RTT_AT)?.into()),
-        bytes_per_second: long(DELIVERY_RATE_AT).filter(|rate| *rate > 0)?,
+        rtt_min: Duration::from_micros(rtt_min_micros.into()),
+        rtt: Duration::from_micros(info.int(RTT_AT).into()),
+        bytes_per_second: Some(info.long(DELIVERY_RATE_AT)).filter(|rate| *rate > 0)?,
     })
 }
 
 /// `struct tcp_info` through `tcpi_snd_wnd`. Fields that the kernel lacks are zero.
 #[cfg(target_os = "linux")]
-fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 232]> {
+struct TcpInfo([u8; 232]);
+
+#[cfg(target_os = "linux")]
+impl TcpInfo {
+    fn int(&self, at: usize) -> u32 {
+        u32::from_ne_bytes(*self.0[at..].first_chunk().expect("it is a field"))
+    }
+
+    fn long(&self, at: usize) -> u64 {
+        u64::from_ne_bytes(*self.0[at..].first_chunk().expect("it is a field"))
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn tcp_info(socket: &TcpStream) -> io::Result<TcpInfo> {
     use std::os::fd::AsRawFd;
 
     let mut info = [0_u8; 232];
@@ -159,7 +168,7 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 232]> {
     };
 
     if result == 0 {
-        Ok(info)
+        Ok(TcpInfo(info))
     } else {
         Err(io::Error::last_os_error())
     }
