@@ -45,6 +45,7 @@ impl AclCache {
         }
     }
 
+    #[inline]
     pub(crate) fn list(&self, index: AclIndex) -> &AclList {
         match self
             .entries

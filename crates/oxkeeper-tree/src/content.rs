@@ -113,10 +113,12 @@ impl Content {
         content
     }
 
+    #[inline]
     fn name_len(&self) -> usize {
         (self.name_word & !IS_MODIFIED) as usize
     }
 
+    #[inline]
     fn data_offset(&self) -> usize {
         self.name_len()
             + if self.name_word & IS_MODIFIED == 0 {
@@ -159,6 +161,7 @@ impl Content {
         self.data().filter(|data| data.len() >= SEPARATE_BYTES_MIN)
     }
 
+    #[inline]
     pub(crate) fn name(&self) -> &str {
         // SAFETY: the first `name_len` bytes were copied from a `&str` and are never changed.
         unsafe {
@@ -169,12 +172,14 @@ impl Content {
         }
     }
 
+    #[inline]
     pub(crate) fn modified(&self) -> Option<Modified> {
         // SAFETY: the flag says that one was written after the name.
         (self.name_word & IS_MODIFIED != 0)
             .then(|| unsafe { self.ptr.add(self.name_len()).cast().read_unaligned() })
     }
 
+    #[inline]
     pub(crate) fn data(&self) -> Option<&[u8]> {
         if self.data_len == NULL_DATA {
             return None;
@@ -194,6 +199,7 @@ impl Content {
     }
 
     /// Bytes of data; 0 for null data.
+    #[inline]
     pub(crate) fn data_len(&self) -> usize {
         if self.data_len == NULL_DATA {
             0

@@ -128,6 +128,7 @@ impl Index {
         }
     }
 
+    #[inline]
     pub(crate) fn hash(&self, parent: NodeId, name: &str) -> u32 {
         let mut hasher = self.state.build_hasher();
         hasher.write_u32(parent.0);
@@ -136,6 +137,7 @@ impl Index {
         (hash ^ (hash >> 32)) as u32
     }
 
+    #[inline]
     pub(crate) fn find(
         &self,
         nodes: &Slab<Record>,

@@ -20,6 +20,7 @@ impl<'a> Node<'a> {
     }
 
     /// Null data (`None`) and empty data are distinct.
+    #[inline]
     pub fn data(&self) -> Option<&'a [u8]> {
         self.tree.record(self.id).content.data()
     }
@@ -73,6 +74,7 @@ impl<'a> Node<'a> {
     }
 
     /// The stat that clients see (ZooKeeper's `DataNode.copyStat`).
+    #[inline]
     pub fn stat(&self) -> Stat {
         self.tree.stat(self.id)
     }
@@ -83,6 +85,7 @@ impl<'a> Node<'a> {
     }
 
     /// The ACL that guards the node.
+    #[inline]
     pub fn acl(&self) -> &'a AclList {
         self.tree.acls.list(self.tree.record(self.id).acl)
     }
@@ -154,6 +157,7 @@ impl Tree {
     }
 
     /// The node at `path`; "" and "/" are the root. `None` for an invalid path.
+    #[inline]
     pub fn node(&self, path: &str) -> Option<Node<'_>> {
         self.lookup(path).map(|id| Node::new(self, id))
     }
@@ -287,10 +291,12 @@ impl Tree {
 
     /// The stat that clients see. Its cversion counts creates and deletes: each child that is gone
     /// was created too.
+    #[inline]
     pub(crate) fn stat(&self, id: NodeId) -> Stat {
         self.stat_of(self.record(id), self.extension(id))
     }
 
+    #[inline]
     pub(crate) fn stat_of(&self, record: &Record, extension: Option<&Extension>) -> Stat {
         let stat = record.stat_persisted(extension);
         let num_children = extension.map_or(0, |e| e.num_children) as i32;

@@ -219,6 +219,7 @@ impl Tree {
 
     // Lookup.
 
+    #[inline]
     pub(crate) fn record(&self, id: NodeId) -> &Record {
         self.nodes.get(id.0)
     }
@@ -244,11 +245,13 @@ impl Tree {
         self.child(at, rest)
     }
 
+    #[inline]
     pub(crate) fn child(&self, parent: NodeId, name: &str) -> Option<NodeId> {
         self.index
             .find(&self.nodes, parent, name, self.index.hash(parent, name))
     }
 
+    #[inline]
     pub(crate) fn extension(&self, id: NodeId) -> Option<&Extension> {
         self.record(id)
             .link

@@ -133,6 +133,7 @@ pub fn join(parent: &str, name: &str) -> String {
 }
 
 /// The first component, which metrics group by: `/zookeeper` and the root stay what they are.
+#[inline]
 pub fn top_namespace(path: &str) -> Option<&str> {
     let rest = path.strip_prefix('/')?;
     let end = rest
@@ -143,6 +144,7 @@ pub fn top_namespace(path: &str) -> Option<&str> {
 }
 
 /// The length of a text as Java counts it, in units of UTF-16.
+#[inline]
 pub fn utf16_length(text: &str) -> usize {
     if text.is_ascii() {
         text.len()

@@ -22,6 +22,7 @@ impl ReplyHeader {
         })
     }
 
+    #[inline]
     pub fn write(&self, w: &mut Writer) {
         w.int(self.xid.0);
         w.long(self.zxid.0);

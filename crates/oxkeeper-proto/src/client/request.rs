@@ -13,6 +13,7 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
+    #[inline]
     pub fn read(r: &mut Reader) -> Result<RequestHeader, DecodeError> {
         Ok(RequestHeader {
             xid: Xid(r.int()?),

@@ -41,6 +41,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next `n` bytes as they are.
+    #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], DecodeError> {
         let left = self.bytes.len() - self.at;
         if n > left {
@@ -59,20 +60,24 @@ impl<'a> Reader<'a> {
         Ok(self.take(N)?.try_into().expect("take returned N bytes"))
     }
 
+    #[inline]
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         Ok(i32::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
     /// Any byte but 0 is true.
+    #[inline]
     pub fn boolean(&mut self) -> Result<bool, DecodeError> {
         Ok(self.take(1)?[0] != 0)
     }
 
     /// A counted buffer, `None` where it is null (length -1).
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
         let at = self.at;
         let length = self.int()?;
@@ -92,11 +97,13 @@ impl<'a> Reader<'a> {
 
     /// A string, `None` where it is null. Malformed UTF-8 becomes U+FFFD, never an error
     /// (ZooKeeper's `readString`).
+    #[inline]
     pub fn string(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.buffer()?.map(text))
     }
 
     /// A string that must not be null, because ZooKeeper fails the request otherwise.
+    #[inline]
     pub fn required_string(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         let at = self.at;
         self.string()?.ok_or(DecodeError::Null { at })
@@ -136,15 +143,19 @@ impl<'a> Reader<'a> {
 /// Text as Java decodes it: malformed bytes become U+FFFD, as many as `String::from_utf8_lossy`
 /// puts there; but an encoded surrogate (three bytes from ED A0 80 on), also one that is cut short,
 /// becomes a single one.
+#[inline]
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
-    let error = match std::str::from_utf8(bytes) {
-        Ok(text) => return Cow::Borrowed(text),
-        Err(error) => error,
-    };
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(error) => malformed_text(bytes, error.valid_up_to()),
+    }
+}
 
+/// The first `valid` bytes are well formed.
+#[cold]
+fn malformed_text(bytes: &[u8], mut valid: usize) -> Cow<'_, str> {
     let mut decoded = String::with_capacity(bytes.len());
     let mut rest = bytes;
-    let mut valid = error.valid_up_to();
     loop {
         decoded.push_str(std::str::from_utf8(&rest[..valid]).expect("checked up to here"));
         rest = &rest[valid..];

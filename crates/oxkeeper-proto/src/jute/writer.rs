@@ -13,10 +13,12 @@ impl<'a> Writer<'a> {
         Writer { out }
     }
 
+    #[inline]
     pub fn int(&mut self, v: i32) {
         self.out.extend_from_slice(&v.to_be_bytes());
     }
 
+    #[inline]
     pub fn long(&mut self, v: i64) {
         self.out.extend_from_slice(&v.to_be_bytes());
     }
@@ -25,6 +27,7 @@ impl<'a> Writer<'a> {
         self.out.push(v as u8);
     }
 
+    #[inline]
     pub fn buffer(&mut self, v: Option<&[u8]>) {
         match v {
             None => self.int(-1),
@@ -101,6 +104,7 @@ impl<'a> Writer<'a> {
     }
 
     /// 68 bytes.
+    #[inline]
     pub fn stat(&mut self, s: &Stat) {
         let mut b = [0; 68];
         b[0..8].copy_from_slice(&s.czxid.0.to_be_bytes());
@@ -132,6 +136,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Lengths have 31 bits on the wire. Input is bounded, so they always fit.
+#[inline]
 fn length(n: usize) -> i32 {
     i32::try_from(n).unwrap_or_else(|_| panic!("{n} bytes or items in one jute field"))
 }

@@ -28,6 +28,7 @@ pub(crate) struct AclMemo {
 impl AclMemo {
     /// Like [`allowed`]. `acl` and `caller` must stay allocated and unchanged for as long as the
     /// memo is used.
+    #[inline]
     pub(crate) fn allowed(
         &self,
         options: &Options,
@@ -61,6 +62,7 @@ impl AclMemo {
     }
 }
 
+#[inline]
 fn is_expensive(acl: &[Acl], caller: &[Id]) -> bool {
     acl.len().saturating_mul(caller.len().max(1)) > CHEAP_PAIRS_MAX
         || acl

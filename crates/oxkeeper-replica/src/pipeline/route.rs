@@ -20,6 +20,7 @@ pub enum Route {
 /// Refuses the ops that only the server may propose (createSession, deleteContainer), which
 /// ZooKeeper 3.9.5 executes without any check (CW052, BG035), and a check outside a multi
 /// (ZOOKEEPER-2623).
+#[inline]
 pub fn route(number: i32) -> Route {
     let Some(op) = OpCode::from_number(number) else {
         return Route::Refuse;

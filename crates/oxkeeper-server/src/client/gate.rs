@@ -17,9 +17,6 @@ use oxkeeper_proto::internal::WritePause;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{Millis, OpCode};
 
-/// Less output than this is about to be sent, and is not worth counting.
-pub(crate) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
-
 /// A read that has waited for this long goes ahead of newer reads.
 const OVERDUE: Millis = Millis(1000);
 

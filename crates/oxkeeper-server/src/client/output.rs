@@ -1,12 +1,11 @@
 //! The sending side of a connection while its I/O thread has it: who holds the sender, and how much
 //! the socket may keep.
 
-use super::gate::SMALL_OUTPUT_BYTES;
 use super::port::ClientPort;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::connection::sender::Sender;
-use crate::shared::memory::CONNECTION_BYTES;
+use crate::shared::memory::{CONNECTION_BYTES, SMALL_OUTPUT_BYTES};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_types::Millis;
 

@@ -6,12 +6,13 @@
 use super::Connection;
 use super::waits::Pass;
 use crate::client::end::Stop;
-use crate::client::gate::{Demand, SMALL_OUTPUT_BYTES};
+use crate::client::gate::Demand;
 use crate::client::port::ClientPort;
 use crate::client::protocol::Request;
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::InCore;
+use crate::shared::memory::SMALL_OUTPUT_BYTES;
 use crate::shared::memory::{Account, WRITE_COPIES};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::PipelinedRead;

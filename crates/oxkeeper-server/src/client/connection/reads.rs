@@ -7,11 +7,12 @@ use crate::client::end::{End, Stop};
 use crate::client::gate::{Demand, wait_max};
 use crate::client::large_read::{LargeRead, LargeReads, Precedence, Running};
 use crate::client::port::ClientPort;
-use crate::client::protocol::Request;
+use crate::client::protocol::{Protocol, Request};
 use crate::client::restriction::{deny_watch, is_watch_denied};
 use crate::client::scratch::Buffers;
 use crate::client::tentative_watch::TentativeWatch;
 use crate::observability::metrics::wait::Wait;
+use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::server_state::LockedWatches;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
@@ -117,25 +118,23 @@ impl Connection {
         let request = ReadRequest { xid, op, body };
         let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
-        let mut splices = std::mem::take(&mut self.output.sender.splices);
-        let spliced_before = splices.bytes();
-        let shared = Some(&mut splices);
+        let spliced_before = self.output.sender.splices.bytes();
         let watch = TentativeWatch::on(LockedWatches(&port.serving.watches));
+        let caller = caller_of(&self.link, &self.protocol);
+        let context = read_context(port, &caller, &watch, namespaces);
+        let shared = Some(&mut self.output.sender.splices);
+
         // `None` if the read is too large for one turn.
         let served = match (&self.reads.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
-            (_, Some(read)) => self.with_read_context(port, &watch, namespaces, |context| {
-                read.serve_shared(state, context, request, out, shared)
-            }),
+            (_, Some(read)) => read.serve_shared(state, context, request, out, shared),
             _ if port.keeper.serves_flags(request) => {
                 Some((self.read_keeper_flags(port, state, request, out), 0))
             }
-            _ => self.with_read_context(port, &watch, namespaces, |context| {
-                state.read_shared(context, request, out, shared)
-            }),
+            _ => state.read_shared(context, request, out, shared),
         };
-        let response_bytes = out.len() - start + splices.bytes() - spliced_before;
-        self.output.sender.splices = splices;
+        let response_bytes =
+            out.len() - start + self.output.sender.splices.bytes() - spliced_before;
 
         // The size is known only now, so a read that must wait takes its response back. A
         // setWatches cannot: a second attempt would lose the events that the first has found.
@@ -182,30 +181,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Calls `read` with what the replica needs to serve this connection.
-    #[inline]
-    pub(super) fn with_read_context<W, T>(
-        &self,
-        port: &ClientPort,
-        watches: &W,
-        reads: &mut Namespaces,
-        read: impl FnOnce(ReadContext<W>) -> T,
-    ) -> T {
-        let caller = &Caller {
-            conn: self.link.conn,
-            session: self.protocol.session(),
-            auth: self.protocol.ids(),
-        };
-        let options = &port.serving.options;
-        read(ReadContext {
-            options,
-            caller,
-            watches,
-            reads,
-            work_max: port.turn_work_max,
-        })
-    }
-
     pub(super) fn is_reading_in_slices(&self) -> bool {
         matches!(self.reads.large_read, LargeRead::Running(_))
     }
@@ -227,10 +202,13 @@ impl Connection {
         }
 
         let watches = &LockedWatches(&port.serving.watches);
-        let read = self.with_read_context(port, watches, reads, |context| match keeper {
+        let caller = caller_of(&self.link, &self.protocol);
+        let context = read_context(port, &caller, watches, reads);
+        let read = match keeper {
             Some(read) => SlicedRead::begin_keeper(state, context, request, read),
             None => SlicedRead::begin(state, context, request),
-        });
+        };
+
         let now = port.serving.clock.micros();
         let times = (self.flow.blocked_since.unwrap_or(now), now);
         self.reads.large_read = LargeRead::Running(Box::new(Running {
@@ -283,12 +261,10 @@ impl Connection {
             Slice::More
         } else {
             let mut reads = lock(&port.metrics.io[self.link.thread].reads);
-            self.with_read_context(
-                port,
-                &LockedWatches(&port.serving.watches),
-                &mut reads,
-                |context| running.read.advance_shared(&state, context),
-            )
+            let watches = &LockedWatches(&port.serving.watches);
+            let caller = caller_of(&self.link, &self.protocol);
+            let context = read_context(port, &caller, watches, &mut reads);
+            running.read.advance_shared(&state, context)
         };
         drop(state);
 
@@ -347,5 +323,30 @@ impl Connection {
         queue.is_running &= !self.is_reading_in_slices();
         self.reads.large_read = LargeRead::None;
         self.abandon_gap(queue);
+    }
+}
+
+#[inline]
+fn caller_of<'a>(link: &ConnectionHandle, protocol: &'a Protocol) -> Caller<'a> {
+    Caller {
+        conn: link.conn,
+        session: protocol.session(),
+        auth: protocol.ids(),
+    }
+}
+
+#[inline]
+fn read_context<'a, W>(
+    port: &'a ClientPort,
+    caller: &'a Caller<'a>,
+    watches: &'a W,
+    reads: &'a mut Namespaces,
+) -> ReadContext<'a, W> {
+    ReadContext {
+        options: &port.serving.options,
+        caller,
+        watches,
+        reads,
+        work_max: port.turn_work_max,
     }
 }

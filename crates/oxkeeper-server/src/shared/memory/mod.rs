@@ -54,9 +54,8 @@ const SOCKET_UNSENT_BYTES_MAX: u32 = 1 << 20;
 /// It is small beside the memory of an idle connection.
 const CONNECTION_SHARE_MIN: usize = 512;
 
-/// Less output than this is not worth a system call to measure what is left of it, unless there is a
-/// crowd.
-const UNMEASURED_BYTES_MAX: usize = 16 << 10;
+/// Less output than this is about to be sent, and is not worth counting unless there is a crowd.
+pub(crate) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
 
 /// The memory that a server stays within.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,7 +148,7 @@ pub(crate) struct MemoryState {
     window_cut: AtomicUsize,
     /// The same for the window that the leader or observer master has announced.
     leader_cut: AtomicUsize,
-    /// The same for [`UNMEASURED_BYTES_MAX`].
+    /// The same for [`SMALL_OUTPUT_BYTES`].
     unmeasured_cut: AtomicUsize,
     /// What the snapshots in progress ask of writers. The core sets it.
     pub snapshot_pause: SharedPause,
@@ -219,7 +218,7 @@ impl MemoryState {
         self.ledger.set(Account::Watches, watches);
         self.fit_window();
 
-        let cut = UNMEASURED_BYTES_MAX.saturating_sub(self.connection_share());
+        let cut = SMALL_OUTPUT_BYTES.saturating_sub(self.connection_share());
         self.unmeasured_cut.store(cut, Relaxed);
     }
 
@@ -548,8 +547,9 @@ impl MemoryState {
     /// How much output a connection may have. `None` unless the buffers are nearly full, and output
     /// has taken more than is left. A crowd then fits in the rest, however slow the server's link is.
     ///
-    /// A connection that `is_held_back` by its share keeps it down to half. It would otherwise take
-    /// all the room that appears, and the others' reads would wait until their deadline.
+    /// A connection that `is_held_back` keeps its share even if they are no longer nearly full. It
+    /// would otherwise take all the room that appears, and the others' reads would wait until their
+    /// deadline.
     #[inline]
     pub(crate) fn output_share(&self, is_held_back: impl FnOnce() -> bool) -> Option<usize> {
         let output = || {
@@ -565,7 +565,7 @@ impl MemoryState {
     /// The output that a socket may hold without being counted, as of the last [`MemoryState::publish`].
     #[inline]
     pub(crate) fn unmeasured_max(&self) -> usize {
-        UNMEASURED_BYTES_MAX - self.unmeasured_cut.load(Relaxed)
+        SMALL_OUTPUT_BYTES - self.unmeasured_cut.load(Relaxed)
     }
 
     fn connection_share(&self) -> usize {
