@@ -75,6 +75,25 @@ def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged)
 
 
+@pytest.mark.needs("zookeeper")
+def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope):
+    cluster = start(scope, "joo")
+    zookeeper, _, leader = cluster.servers
+    writer = zookeeper.client(timeout_ms=600_000)
+    parts = [wire.set_data("/value", b"")] * 140
+    requests = [wire.multi(wire.MULTI, parts)] * 1000
+    assert len(requests[0][1]) < 4096
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with slow_quorum(cluster, 200_000):
+            pipeline = pool.submit(results_until_closed, writer, requests)
+            wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
+        acknowledged = pipeline.result().count(0)
+
+    assert leader.peak_mib() < LIMIT_MIB
+    equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
+
+
 def start_with_zookeeper_observer(scope):
     cluster = Cluster(scope)
     cluster.configure("ooo", *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)

@@ -223,10 +223,13 @@ impl Ensemble {
             session_check,
             ..PrepRequest::own(session, op, body)
         };
-        let verdict = if session_check.is_ok() {
-            service.admit_forwarded(cx, &request, is_origin_oxkeeper)
-        } else {
-            SpaceDecision::Accept
+        let verdict = match session_check {
+            Ok(()) => service.admit_forwarded(cx, &request, is_origin_oxkeeper),
+            // With an error for each part, it would take the memory that a denial is to save.
+            Err(code) if op == OpCode::Multi => {
+                return self.propose_refusal(cx, service, session, xid, code);
+            }
+            Err(_) => SpaceDecision::Accept,
         };
 
         match verdict {

@@ -12,6 +12,7 @@
 
 use super::Ensemble;
 use super::fences::Revalidation;
+use crate::interface::footprint::held_size;
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::service::shortage::{DROPPED, is_denial};
@@ -131,7 +132,7 @@ impl Ensemble {
                 ref mut auth,
             } if is_write(request) => {
                 if self.consensus.supports(leader, MARKED_WRITES) {
-                    if self.must_drop(service, request) {
+                    if self.must_drop(service, request, auth) {
                         request.op = OpCode::Delete.number();
                         request.body = Bytes::from_static(DROPPED);
                     }
@@ -166,10 +167,12 @@ impl Ensemble {
         }
     }
 
-    fn must_drop(&self, service: &Service, request: &Forwarded) -> bool {
+    fn must_drop(&self, service: &Service, request: &Forwarded, auth: &[Id]) -> bool {
         let session = request.session;
+        let op = OpCode::from_number(request.op).expect("it is a write");
+        let bytes = || held_size(op, &request.body, auth);
         let of_session = || self.unproposed.bytes_of(session) + service.flight.weight_of(session);
-        service.lacks_room(self.unproposed.bytes, || request.body.len(), of_session)
+        service.lacks_room(self.unproposed.bytes, bytes, of_session)
     }
 
     /// Sees each transaction that the leader proposes.

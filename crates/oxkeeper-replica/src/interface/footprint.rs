@@ -59,6 +59,15 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
     }
 }
 
+/// The memory that a write takes beyond that of any request.
+pub(crate) fn held_size(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
+    let parts = match op {
+        OpCode::Multi => estimate_parts(body),
+        _ => 0,
+    };
+    expanded_bytes(op, body, auth) + parts_weight(parts)
+}
+
 /// The most parts that a multi may have with this much room for writes. While it is prepared or
 /// applied, they take twice their weight.
 pub(crate) fn parts_within(room_bytes: u64) -> usize {
@@ -74,7 +83,7 @@ fn estimate_parts(multi: &[u8]) -> usize {
 
 /// The size of a request once each `auth` entry of its ACLs has become the identities. A value that
 /// looks like such an entry counts too, which only slows its writer.
-pub(crate) fn expanded_bytes(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
+fn expanded_bytes(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
     let entries = match op {
         OpCode::SetData | OpCode::Delete | OpCode::Sync => 0,
         _ => memchr::memmem::find_iter(body, AUTH_SCHEME).count(),

@@ -12,7 +12,7 @@
 
 use super::Service;
 use crate::interface::denial::Denial;
-use crate::interface::footprint::expanded_bytes;
+use crate::interface::footprint::held_size;
 use crate::interface::input::Submitted;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
@@ -100,7 +100,7 @@ impl Service {
             return true;
         }
 
-        let bytes = || expanded_bytes(request.op, request.body, request.auth);
+        let bytes = || held_size(request.op, request.body, request.auth);
         let of_session = || self.flight.weight_of(request.session);
         self.lacks_room(0, || if has_window() { 0 } else { bytes() }, of_session)
     }
