@@ -1,7 +1,9 @@
 //! addWatch, checkWatches, removeWatches, setWatches, setWatches2.
 
-use super::{PATH_WORK, Reading, Refusal};
-use crate::state::WatchAccess;
+use super::{PATH_WORK, ReadRequest, Reading, Refusal};
+use crate::auth::AclMemo;
+use crate::interface::options::Options;
+use crate::state::{Caller, State, WatchAccess};
 use crate::watch::{self, WatchKind, WatcherType};
 use oxkeeper_proto::client::{
     AddWatchRequest, SetWatches2Request, SetWatchesRequest, WatchesRequest,
@@ -113,6 +115,25 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
         persistent: Vec::new(),
         recursive: Vec::new(),
     })
+}
+
+impl State {
+    /// The size of the events that a setWatches would send. It changes nothing. Not API.
+    #[doc(hidden)]
+    pub fn missed_events_bytes(
+        &self,
+        options: &Options,
+        caller: &Caller,
+        request: ReadRequest,
+    ) -> usize {
+        let acl_memo = AclMemo::default();
+        let may_read =
+            |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
+
+        read_set_watches(request.op, request.body).map_or(0, |request| {
+            watch::missed_bytes(&self.tree, caller, &request, &may_read)
+        })
+    }
 }
 
 impl<W: WatchAccess> Reading<'_, W> {

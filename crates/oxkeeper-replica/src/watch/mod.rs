@@ -26,6 +26,7 @@ mod watchers;
 
 pub use budget::WatchLimits;
 pub use kinds::{WatchKind, WatcherType};
+pub(crate) use restore::missed_bytes;
 pub use restore::restore;
 pub use summary::Summary;
 pub use table::WatchTable;

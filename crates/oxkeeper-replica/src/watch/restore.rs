@@ -8,6 +8,9 @@ use oxkeeper_proto::client::{EventType, SetWatches2Request};
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::Zxid;
 
+/// An event's frame without its path: the length, the header, the type, the state and the path's length.
+const EVENT_BYTES: usize = 32;
+
 /// Registers each watch whose node has not changed since the client's last zxid, and appends an
 /// event for each of the others, in request order (`DataTree.setWatches`). The events carry zxid
 /// -1, because their cause is unknown.
@@ -22,19 +25,42 @@ pub fn restore(
     may_read: MayRead,
     out: &mut Vec<u8>,
 ) -> Fired {
-    let seen = request.relative_zxid;
-    let is_readable = |node: &Node| may_read(tree.acl_of(node).map(|acl| &**acl), caller.auth);
     let mut fired = Fired::default();
-    let mut fire_or_register = |path: &str, missed: Option<EventType>, kind: WatchKind| match missed
-    {
-        Some(event) => {
+    for_each_watch(tree, caller, request, may_read, |path, kind, missed| {
+        if let Some(event) = missed {
             fired.events += 1;
             fired.bytes += write_event(event, path, Zxid::NONE, out) as u64;
-        }
-        None => {
+        } else {
             table.add(caller.conn, path, kind);
         }
-    };
+    });
+    fired
+}
+
+/// The size of the events that [`restore`] would append.
+pub(crate) fn missed_bytes(
+    tree: &Tree,
+    caller: &Caller,
+    request: &SetWatches2Request,
+    may_read: MayRead,
+) -> usize {
+    let mut bytes = 0;
+    for_each_watch(tree, caller, request, may_read, |path, _, missed| {
+        bytes += missed.map_or(0, |_| EVENT_BYTES + path.len());
+    });
+    bytes
+}
+
+/// Visits each watch with the event that it has missed, if any.
+fn for_each_watch(
+    tree: &Tree,
+    caller: &Caller,
+    request: &SetWatches2Request,
+    may_read: MayRead,
+    mut visit: impl FnMut(&str, WatchKind, Option<EventType>),
+) {
+    let seen = request.relative_zxid;
+    let is_readable = |node: &Node| may_read(tree.acl_of(node).map(|acl| &**acl), caller.auth);
 
     for path in &request.data {
         let missed = match tree.node(path) {
@@ -44,7 +70,7 @@ pub fn restore(
             }
             Some(_) => None,
         };
-        fire_or_register(path, missed, WatchKind::Data);
+        visit(path, WatchKind::Data, missed);
     }
 
     for path in &request.exist {
@@ -52,7 +78,7 @@ pub fn restore(
             .node(path)
             .filter(is_readable)
             .map(|_| EventType::NodeCreated);
-        fire_or_register(path, missed, WatchKind::Data);
+        visit(path, WatchKind::Data, missed);
     }
 
     for path in &request.child {
@@ -63,15 +89,13 @@ pub fn restore(
             }
             Some(_) => None,
         };
-        fire_or_register(path, missed, WatchKind::Child);
+        visit(path, WatchKind::Child, missed);
     }
 
     for path in &request.persistent {
-        fire_or_register(path, None, WatchKind::Persistent);
+        visit(path, WatchKind::Persistent, None);
     }
     for path in &request.recursive {
-        fire_or_register(path, None, WatchKind::PersistentRecursive);
+        visit(path, WatchKind::PersistentRecursive, None);
     }
-
-    fired
 }

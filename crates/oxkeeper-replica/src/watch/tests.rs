@@ -160,6 +160,7 @@ impl World {
         let may_read =
             |acl: Option<&[Acl]>, ids: &[Id]| auth::allowed(options, acl, Perms::READ, ids);
 
+        let expected_bytes = super::missed_bytes(&self.tree, &caller, &request, &may_read);
         let mut out = Vec::new();
         let fired = restore(
             &self.tree,
@@ -171,6 +172,7 @@ impl World {
         );
 
         let events = events(&out);
+        assert_eq!(out.len(), expected_bytes);
         assert_eq!(
             (fired.events, fired.bytes),
             (events.len() as u64, (out.len() - 4 * events.len()) as u64)

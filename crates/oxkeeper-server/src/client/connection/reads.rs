@@ -116,6 +116,11 @@ impl Connection {
             .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
 
         let request = ReadRequest { xid, op, body };
+        let is_restore = matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
+        if is_restore {
+            self.admit_restore(port, state, request, pass)?;
+        }
+
         let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
         let spliced_before = self.output.sender.splices.bytes();
@@ -136,15 +141,14 @@ impl Connection {
         let response_bytes =
             out.len() - start + self.output.sender.splices.bytes() - spliced_before;
 
-        // The size is known only now, so a read that must wait takes its response back. A
-        // setWatches cannot: a second attempt would lose the events that the first has found.
+        // The size is known only now, so a read that must wait takes its response back.
         self.reads.response_cost = match served {
             Some(_) => self.output.response_cost(port, out, start),
             None => usize::MAX,
         };
         let is_large = self.output.is_large(self.reads.response_cost);
         if is_large
-            && !matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+            && !is_restore
             && let Err(stop) = self.pass_gate(port, Demand::Read { is_large }, pass)
         {
             out.truncate(start);
@@ -179,6 +183,27 @@ impl Connection {
         self.recorder(port)
             .record_read(request, done, state.tree.last_processed(), response_bytes);
         Ok(())
+    }
+
+    /// A setWatches is measured before it is served, because a second attempt would lose the events
+    /// that the first has found. It waits only for output to drain: input is freed by serving it.
+    #[cold]
+    fn admit_restore(
+        &mut self,
+        port: &ClientPort,
+        state: &State,
+        request: ReadRequest,
+        pass: Pass,
+    ) -> Result<(), Stop> {
+        if self.output.share.is_none() {
+            return Ok(());
+        }
+
+        let caller = caller_of(&self.link, &self.protocol);
+        self.reads.response_cost =
+            state.missed_events_bytes(&port.serving.options, &caller, request);
+        let is_large = self.output.is_large(self.reads.response_cost);
+        self.pass_gate(port, Demand::Read { is_large }, pass)
     }
 
     pub(super) fn is_reading_in_slices(&self) -> bool {

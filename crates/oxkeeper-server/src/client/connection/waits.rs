@@ -79,11 +79,6 @@ impl Connection {
             request.route,
             class_of(request.route, &self.output.sender.order),
         ) {
-            // It is decided only once, so its size stands for that of its events. It waits only for
-            // output to drain: input is freed by serving it.
-            (Route::Read(OpCode::SetWatches | OpCode::SetWatches2), Class::Here) => Demand::Read {
-                is_large: self.output.share.is_some() && self.output.is_large(request.body.len()),
-            },
             (Route::Read(_), Class::Here) => Demand::Read {
                 is_large: self.flow.reason() == Some(Wait::Buffers)
                     && self.output.is_large(self.reads.response_cost),
