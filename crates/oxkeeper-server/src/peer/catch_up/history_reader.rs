@@ -59,9 +59,34 @@ fn report(
         .enqueue(to_core(Event::HistoryRead { link, after, txns }));
 }
 
+/// Decides when a snapshot is cheaper than a DIFF from the log.
+struct DiffLimit {
+    /// The newest snapshot on disk. The tree may have grown a lot since.
+    file_bytes: u64,
+    tree_bytes: u64,
+    /// `snapshotSizeFactor`
+    factor: f64,
+    commit_log_count: usize,
+}
+
+impl DiffLimit {
+    fn is_exceeded_by(&self, txns: usize, bytes: u64) -> bool {
+        // Without a snapshot, or with a factor of 0, there is no limit
+        // (`ZKDatabase.getProposalsFromTxnLog`).
+        if self.file_bytes == 0 || self.factor <= 0.0 {
+            return false;
+        }
+
+        // ZooKeeper has this many in memory, however large they are.
+        let is_recent = txns <= self.commit_log_count;
+        let factor = if is_recent { 1.0 } else { self.factor };
+        bytes as f64 > self.file_bytes.max(self.tree_bytes) as f64 * factor
+    }
+}
+
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed
-/// `snapshotSizeFactor` times the newest snapshot or the free memory, or `after` is neither in the
-/// log nor the start of the history.
+/// the [`DiffLimit`] or the free memory, or `after` is neither in the log nor the start of the
+/// history.
 fn read(
     shared: &PeerShared,
     after: Zxid,
@@ -69,8 +94,12 @@ fn read(
 ) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
-    let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
-    let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
+    let limit = DiffLimit {
+        file_bytes: snapshots.first().map_or(0, |snapshot| snapshot.length),
+        tree_bytes: shared.core.memory.ledger.balance(Account::Tree),
+        factor: shared.options.history_factor,
+        commit_log_count: server.files.recover.recent_max,
+    };
 
     let through = Zxid(server.history.synced.load(Acquire));
     // A position helps only if `after` is in the log. If it is not, a snapshot is sent anyway.
@@ -97,9 +126,7 @@ fn read(
         }
 
         bytes += record.body.len() as u64;
-        // Without a snapshot, or with a factor of 0, there is no limit
-        // (`ZKDatabase.getProposalsFromTxnLog`).
-        if bytes_max > 0 && bytes > bytes_max {
+        if limit.is_exceeded_by(txns.len() + 1, bytes) {
             return Ok(None);
         }
         // Both members hold all of them at once, and the leader also in encoded form.
@@ -116,4 +143,31 @@ fn read(
 /// Whether `first` is the first transaction ever, of a standalone server or of the first leader.
 fn begins_history(after: Zxid, first: Zxid) -> bool {
     after == Zxid::ZERO && (first == Zxid(1) || first == Zxid::new(Epoch(1), 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_diff_is_compared_with_the_tree_as_it_is_now() {
+        for (file_bytes, factor, txns, bytes, is_exceeded) in [
+            (10, 0.25, 501, 250, false),
+            (10, 0.25, 501, 251, true),
+            (2000, 0.25, 501, 500, false),
+            (10, 0.25, 500, 1000, false),
+            (10, 0.25, 500, 1001, true),
+            (0, 0.25, 501, 5000, false),
+            (10, 0.0, 501, 5000, false),
+        ] {
+            let limit = DiffLimit {
+                file_bytes,
+                tree_bytes: 1000,
+                factor,
+                commit_log_count: 500,
+            };
+            let case = (file_bytes, factor, txns, bytes);
+            assert_eq!(limit.is_exceeded_by(txns, bytes), is_exceeded, "{case:?}");
+        }
+    }
 }
