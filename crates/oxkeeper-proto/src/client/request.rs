@@ -34,6 +34,7 @@ macro_rules! requests {
             #[derive(Clone, PartialEq, Eq, Debug)]
             pub struct $name<'a> { $(pub $field: requests!(@type $kind 'a),)* }
             impl<'a> $name<'a> {
+                #[inline]
                 pub fn read(r: &mut Reader<'a>) -> Result<$name<'a>, DecodeError> {
                     Ok($name { $($field: requests!(@read $kind r),)* })
                 }
