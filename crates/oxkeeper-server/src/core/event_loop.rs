@@ -743,7 +743,7 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
         self.in_flight.report(
             &self.share.queue,
             self.replica.footprint(),
-            self.share.serving.history.backlog.bytes(),
+            &self.share.serving.history.backlog,
             self.round_began,
         );
         self.wake_connections();

@@ -1,8 +1,10 @@
 //! Enters what the replica holds into the ledger, and reports its progress to the write queue.
 
 use crate::shared::core_queue::CoreQueue;
+use crate::shared::history::Backlog;
 use crate::shared::memory::{Account, MemoryState, Reservation};
 use crate::shared::write_queue::{CommitWindow, Round};
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::Footprint;
 use oxkeeper_types::Millis;
 
@@ -24,13 +26,13 @@ impl InFlight {
         }
     }
 
-    /// Runs at the end of each round. `unlogged` is the disk's backlog.
+    /// Runs at the end of each round.
     #[inline]
     pub(super) fn report(
         &mut self,
         core: &CoreQueue,
         held: Footprint,
-        unlogged: usize,
+        disk: &Backlog,
         now: Millis,
     ) {
         let taken = std::mem::take(&mut self.taken);
@@ -40,11 +42,13 @@ impl InFlight {
             unfinished: held.own_requests,
             unapplied: held.transactions,
             logged: core.space.queued(),
+            sync_ms: disk.sync_ms.load(Relaxed),
         });
         core.writes.publish(taken, held.own_requests, growth);
+        disk.fit_window(core.memory.window());
 
         // The disk's queue and Zab's history share the encoded transactions.
-        let encoded = held.transactions.max(unlogged);
+        let encoded = held.transactions.max(disk.bytes());
         self.writes
             .resize(held.own_requests + held.transactions + encoded + held.held);
         self.history.resize(held.history.saturating_sub(encoded));

@@ -27,7 +27,7 @@ use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::Ordering::Release;
+use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, Release};
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -279,8 +279,7 @@ impl DiskThread {
             batch.push(Persist::RollLog);
         }
 
-        // The log's buffer grows to the size of a part, and stays allocated.
-        let memory_max = self.server.history.backlog.overrun_bytes();
+        let memory_max = self.server.history.backlog.batch_bytes_max();
         let part_max = self.server.files.log.unsynced_bytes_max.min(memory_max);
         let mut synced = None;
         while !batch.is_empty() {
@@ -308,12 +307,15 @@ impl DiskThread {
             .filter(|request| matches!(request, Persist::Append { .. }))
             .count() as u64;
         if appends > 0 {
+            let millis = millis_between(start, end);
             self.metrics.core.batch_size.add(appends);
-            self.metrics.disk.flush_ms.add(millis_between(start, end));
-            self.metrics
-                .disk
-                .append_ms
-                .add_shared(millis_between(start, end), appends);
+            self.metrics.disk.flush_ms.add(millis);
+            self.metrics.disk.append_ms.add_shared(millis, appends);
+            self.server
+                .history
+                .backlog
+                .sync_ms
+                .store(millis as usize, Relaxed);
         }
 
         let total = batch.iter().map(bytes).sum();
@@ -676,12 +678,6 @@ mod tests {
             ),
             "{logged}"
         );
-        assert_eq!(
-            metrics
-                .core
-                .slow_syncs
-                .load(std::sync::atomic::Ordering::Relaxed),
-            1
-        );
+        assert_eq!(metrics.core.slow_syncs.load(Relaxed), 1);
     }
 }

@@ -40,6 +40,10 @@ pub struct ReceivedSnapshot {
 pub struct Backlog {
     bytes: AtomicUsize,
     bytes_max: AtomicUsize,
+    /// The limit while memory is plentiful.
+    for_window: AtomicUsize,
+    /// How long the disk took for the last transactions.
+    pub(crate) sync_ms: AtomicUsize,
 }
 
 impl Default for Backlog {
@@ -47,6 +51,8 @@ impl Default for Backlog {
         Backlog {
             bytes: AtomicUsize::new(0),
             bytes_max: AtomicUsize::new(DISK_BYTES_MAX),
+            for_window: AtomicUsize::new(0),
+            sync_ms: AtomicUsize::new(0),
         }
     }
 }
@@ -88,7 +94,20 @@ impl Backlog {
     }
 
     fn max(&self) -> usize {
-        self.bytes_max.load(Relaxed)
+        self.bytes_max
+            .load(Relaxed)
+            .max(self.for_window.load(Relaxed))
+    }
+
+    /// The most to write at once. The log's buffer keeps that size, even once memory is short.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        2 * self.bytes_max.load(Relaxed)
+    }
+
+    /// Leaves room for this server's own writes in flight before the first pause.
+    #[inline]
+    pub(crate) fn fit_window(&self, window: usize) {
+        self.for_window.store(2 * window, Relaxed);
     }
 
     pub(crate) fn limit(&self, bytes: usize) {

@@ -33,6 +33,8 @@ pub(crate) struct Round {
     /// The transactions of all members: not applied yet, and passed to the log since the start.
     pub unapplied: usize,
     pub logged: u64,
+    /// How long the log's last sync took.
+    pub sync_ms: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +55,8 @@ pub(crate) struct CommitWindow {
     lone: Option<Round>,
     /// The latency of the last of those since a probe. It leaves out the way to the leader.
     lone_latency_ms: usize,
+    /// How long the last measured commit took.
+    last_commit_ms: Option<usize>,
     /// What recent probes have shown that the quorum commits in time.
     proven: usize,
     proven_until: Millis,
@@ -87,7 +91,7 @@ impl CommitWindow {
             let is_lone = self.probe.is_none() && round.unapplied > 0;
             self.lone = is_lone.then_some(round);
         } else if let Some(start) = self.lone.take_if(|_| round.unapplied == 0) {
-            self.lone_latency_ms = latency_ms_min(start, round);
+            self.lone_latency_ms = self.confirm_latency(start, round);
         }
 
         let assumed = (self.latency_ms() * BYTES_PER_MS_MAX).saturating_sub(FLOOR_BYTES);
@@ -99,6 +103,13 @@ impl CommitWindow {
         self.latency_ms.max(self.lone_latency_ms)
     }
 
+    /// The latency that this commit shows, if the one before took as long. A single slow commit is a
+    /// stall, which says nothing about the next burst.
+    fn confirm_latency(&mut self, start: Round, end: Round) -> usize {
+        let previous_ms = self.last_commit_ms.replace(ms_between(start, end));
+        latency_ms_min(start, end).min(previous_ms.unwrap_or(usize::MAX))
+    }
+
     fn learn(&mut self, start: Round, end: Round) {
         // A `sync` or a refused write needs no commit.
         if end.logged == start.logged {
@@ -106,11 +117,13 @@ impl CommitWindow {
         }
 
         let took_ms = ms_between(start, end);
-        self.latency_ms = self.latency_ms().clamp(latency_ms_min(start, end), took_ms);
+        let confirmed_ms = self.confirm_latency(start, end);
+        self.latency_ms = self.latency_ms().clamp(confirmed_ms, took_ms);
         self.lone_latency_ms = 0;
 
-        // A write may wait for the sync in progress before its own.
-        let target_ms = QUEUE_MS + 2 * self.latency_ms;
+        // A write may wait for the sync in progress before its own. If syncs become slow while all
+        // writes are large, only the disk shows that their size is not the cause.
+        let target_ms = QUEUE_MS + 2 * self.latency_ms.max(end.sync_ms.min(QUEUE_MS));
         let in_time = start.unfinished.saturating_mul(target_ms) / took_ms.max(PROBE_MS_MIN);
         let is_late = took_ms > target_ms;
         if is_late || in_time >= self.proven {
@@ -189,6 +202,7 @@ mod tests {
                 unfinished,
                 unapplied: unfinished,
                 logged: self.round.logged + taken as u64,
+                ..self.round
             };
             self.size = FLOOR_BYTES + self.window.on_round(self.round);
         }
@@ -250,6 +264,27 @@ mod tests {
         link.bytes_per_ms = FAST;
         link.burst(1000 * FAST);
         assert_eq!(link.burst(50 * FAST).took_ms, 200);
+    }
+
+    #[test]
+    fn one_stall_does_not_open_the_window_for_a_later_burst() {
+        let mut link = Link::new(SLOW, 1);
+        link.in_transit = vec![0; 300].into();
+        link.burst(300);
+        link.in_transit = vec![0; 1].into();
+
+        let queue_ms = link.burst(10_000 * SLOW).queue_ms_max;
+        assert!(queue_ms < 2000, "{queue_ms} ms");
+    }
+
+    #[test]
+    fn the_window_grows_if_syncs_become_slow_during_large_writes() {
+        let mut link = Link::new(FAST, 1);
+        link.in_transit = vec![0; 1000].into();
+        link.round.sync_ms = 500;
+
+        let took_ms = link.burst(50_000_000).took_ms;
+        assert!(took_ms < 7000, "{took_ms} ms");
     }
 
     #[test]
