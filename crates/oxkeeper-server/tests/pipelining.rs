@@ -72,21 +72,23 @@ impl Fixture {
     }
 }
 
-/// One slow commit opens the window to its 16 MiB, until the next commit.
+/// Two slow commits open the window to its 16 MiB, until the next commit.
 pub(crate) fn open_window(server: &TestServer, gate: &Gate, client: &mut Client) {
     let outstanding = || server.metric("outstanding_requests");
     eventually("earlier writes to end", || outstanding() == "0");
 
-    let shut = gate.shut();
-    client.send(&set(1, "/", b""));
-    eventually("the write to be in flight", || outstanding() == "1");
-    // This query passes through the core after the write, whose time therefore runs.
-    assert_eq!(outstanding(), "1");
-    std::thread::sleep(std::time::Duration::from_millis(300));
-    drop(shut);
+    for _ in 0..2 {
+        let shut = gate.shut();
+        client.send(&set(1, "/", b""));
+        eventually("the write to be in flight", || outstanding() == "1");
+        // This query passes through the core after the write, whose time therefore runs.
+        assert_eq!(outstanding(), "1");
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        drop(shut);
 
-    receive(client, 1, 0);
-    eventually("the write to end", || outstanding() == "0");
+        receive(client, 1, 0);
+        eventually("the write to end", || outstanding() == "0");
+    }
 }
 
 fn receive(client: &mut Client, xid: i32, error: i32) -> Vec<u8> {

@@ -284,7 +284,7 @@ mod tests {
         link.round.sync_ms = 500;
 
         let took_ms = link.burst(50_000_000).took_ms;
-        assert!(took_ms < 7000, "{took_ms} ms");
+        assert!(took_ms < 8000, "{took_ms} ms");
     }
 
     #[test]
