@@ -23,7 +23,6 @@ use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::{Guest, LoadMeter};
-use crate::shared::memory::MemoryState;
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
@@ -458,7 +457,7 @@ impl FrameDecoder {
                     }
 
                     if link.side != Side::Leader {
-                        self.admit_from_leader(&mut packet, &shared.core.memory)?;
+                        self.admit_from_leader(&mut packet, shared)?;
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
@@ -535,9 +534,11 @@ impl FrameDecoder {
     fn admit_from_leader(
         &mut self,
         packet: &mut Packet,
-        memory: &MemoryState,
+        shared: &PeerShared,
     ) -> Result<(), EndReason> {
-        if let Err(need) = self.held.admit(packet, memory) {
+        let memory = &shared.core.memory;
+        let init_limit = shared.options.snapshot_pause_max;
+        if let Err(need) = self.held.admit(packet, memory, init_limit) {
             return Err(self.request_snapshot(need));
         }
         if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
