@@ -27,7 +27,7 @@ use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, Release};
+use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -302,6 +302,7 @@ impl DiskThread {
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();
 
+        let total: usize = batch.iter().map(bytes).sum();
         let appends = batch
             .iter()
             .filter(|request| matches!(request, Persist::Append { .. }))
@@ -311,15 +312,10 @@ impl DiskThread {
             self.metrics.core.batch_size.add(appends);
             self.metrics.disk.flush_ms.add(millis);
             self.metrics.disk.append_ms.add_shared(millis, appends);
-            self.server
-                .history
-                .backlog
-                .sync_ms
-                .store(millis as usize, Relaxed);
+            self.server.history.backlog.time_sync(total, millis);
         }
 
-        let total = batch.iter().map(bytes).sum();
-        self.server.history.backlog.shrink(total);
+        self.server.history.backlog.on_synced(total);
         self.queue.space.on_written(total);
 
         let queued = self.queue.len();
@@ -678,6 +674,12 @@ mod tests {
             ),
             "{logged}"
         );
-        assert_eq!(metrics.core.slow_syncs.load(Relaxed), 1);
+        assert_eq!(
+            metrics
+                .core
+                .slow_syncs
+                .load(std::sync::atomic::Ordering::Relaxed),
+            1
+        );
     }
 }

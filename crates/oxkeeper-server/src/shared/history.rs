@@ -4,6 +4,7 @@ use crate::shared::member_history::MemberHistory;
 use crate::shared::needed_files::NeededFiles;
 use crate::shared::options::FileOptions;
 use crate::shared::state::SharedState;
+use crate::shared::sync_latency::SyncLatency;
 use crate::shared::write_pause::pause_for;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -42,7 +43,10 @@ pub struct Backlog {
     bytes_max: AtomicUsize,
     /// The limit while memory is plentiful.
     for_window: AtomicUsize,
-    /// How long the disk took for the last transactions.
+    /// What this server's clients may add although it is full.
+    credit: AtomicUsize,
+    sync_latency: Mutex<SyncLatency>,
+    /// Its last estimate.
     pub(crate) sync_ms: AtomicUsize,
 }
 
@@ -52,6 +56,8 @@ impl Default for Backlog {
             bytes: AtomicUsize::new(0),
             bytes_max: AtomicUsize::new(DISK_BYTES_MAX),
             for_window: AtomicUsize::new(0),
+            credit: AtomicUsize::new(0),
+            sync_latency: Mutex::default(),
             sync_ms: AtomicUsize::new(0),
         }
     }
@@ -70,9 +76,36 @@ impl Backlog {
         self.bytes.load(Relaxed)
     }
 
+    /// A ZooKeeper learner ignores pauses, and can keep the backlog full for ever. This server's clients
+    /// therefore get a quarter of what each sync frees.
+    pub(crate) fn on_synced(&self, bytes: usize) {
+        let credit = if self.is_full() { bytes / 4 } else { 0 };
+        self.credit.store(credit, Relaxed);
+        self.shrink(bytes);
+    }
+
+    /// Like [`Backlog::grow`], for a write of this server's client.
+    #[inline]
+    pub(crate) fn on_submitted(&self, bytes: usize) {
+        self.grow(bytes);
+        let spend = |credit: usize| (credit > 0).then(|| credit.saturating_sub(bytes));
+        let _ = self.credit.fetch_update(Relaxed, Relaxed, spend);
+    }
+
+    pub(crate) fn time_sync(&self, bytes: usize, ms: u64) {
+        let latency_ms = lock(&self.sync_latency).on_sync(bytes as u64, ms);
+        self.sync_ms.store(latency_ms as usize, Relaxed);
+    }
+
     /// What may be added before it is full.
+    #[inline]
     pub(crate) fn room(&self) -> usize {
         self.max().saturating_sub(self.bytes())
+    }
+
+    #[inline]
+    pub(crate) fn room_for_clients(&self) -> usize {
+        self.room().max(self.credit.load(Relaxed))
     }
 
     /// Whether producers must pause.
@@ -413,5 +446,26 @@ mod tests {
         drop(owned);
         purging.join().unwrap();
         assert_eq!(snapshots(), 3);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_clients_get_a_part_of_each_sync_while_learners_keep_the_backlog_full() {
+        let backlog = Backlog::default();
+        backlog.limit(1000);
+        backlog.grow(2000);
+        assert_eq!(backlog.room_for_clients(), 0);
+
+        backlog.on_synced(400);
+        backlog.grow(400);
+        backlog.on_submitted(30);
+        assert_eq!(backlog.room_for_clients(), 70);
+
+        backlog.on_submitted(500);
+        assert_eq!(backlog.room_for_clients(), 0);
     }
 }

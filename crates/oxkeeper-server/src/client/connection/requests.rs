@@ -376,7 +376,7 @@ impl Connection {
         self.reads.submitted_count += 1;
         self.flow.on_write(frame_bytes, pass.now);
         self.reads.client_zxid.on_request(op);
-        port.serving.history.backlog.grow(body.len());
+        port.serving.history.backlog.on_submitted(body.len());
         port.core.writes.on_submitted(weight);
 
         let submitted = self.copy_for_core(scratch, xid, op, body);

@@ -209,7 +209,7 @@ impl Connection {
             pause,
             is_heavy_writer: has_pause && self.flow.is_heavy_writer(now),
             is_overdue: has_pause && self.flow.waited(now) >= wait_max(self.link.timeout()),
-            is_disk_behind: port.serving.history.backlog.is_full(),
+            is_disk_behind: port.serving.history.backlog.room_for_clients() == 0,
             queue: self.flow.standing_in(&port.core.writes),
         };
         write.decide()

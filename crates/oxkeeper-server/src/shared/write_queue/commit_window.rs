@@ -33,7 +33,7 @@ pub(crate) struct Round {
     /// The transactions of all members: not applied yet, and passed to the log since the start.
     pub unapplied: usize,
     pub logged: u64,
-    /// How long the log's last sync took.
+    /// The latency of the log's syncs.
     pub sync_ms: usize,
 }
 

@@ -137,7 +137,7 @@ impl WriteQueue {
     pub(crate) fn grant(&self, memory: &MemoryState, disk: &Backlog) -> Vec<(usize, ConnId)> {
         let mut state = lock(&self.state);
         let room = self.room(memory);
-        let on_disk = disk.room().saturating_sub(state.granted);
+        let on_disk = disk.room_for_clients().saturating_sub(state.granted);
         let mut left = room.to_commit.min(room.in_memory).min(on_disk);
 
         let mut granted = Vec::new();

@@ -1,0 +1,54 @@
+//! Estimates the part of a sync's time that does not depend on its size. Larger batches raise the
+//! rate of a disk with a high latency, but only lengthen the queue of one with little bandwidth.
+
+/// A quicker sync says nothing about either.
+const SLOW_MS_MIN: u64 = 50;
+
+#[derive(Debug, Default)]
+pub(super) struct SyncLatency {
+    /// The bytes and milliseconds of the previous sync.
+    previous: (u64, u64),
+    estimate_ms: u64,
+}
+
+impl SyncLatency {
+    /// Returns the new estimate. The first slow sync counts in full, until one of another size
+    /// shows how much of it was due to its bytes.
+    pub(super) fn on_sync(&mut self, bytes: u64, ms: u64) -> u64 {
+        let previous = std::mem::replace(&mut self.previous, (bytes, ms));
+        let (small_bytes, small_ms) = previous.min((bytes, ms));
+        let (large_bytes, large_ms) = previous.max((bytes, ms));
+        let extra_bytes = large_bytes - small_bytes;
+
+        let estimate_ms = if previous.1 < SLOW_MS_MIN {
+            ms
+        } else if extra_bytes > small_bytes / 4 {
+            let for_bytes_ms = large_ms.saturating_sub(small_ms) * small_bytes / extra_bytes;
+            small_ms.saturating_sub(for_bytes_ms)
+        } else {
+            self.estimate_ms
+        };
+
+        self.estimate_ms = estimate_ms.min(ms);
+        self.estimate_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_that_grows_with_the_size_is_no_latency() {
+        for (disk, latency_ms, ms_per_mb, expected) in [
+            ("slow syncs", 500, 0, [500, 500, 500]),
+            ("little bandwidth", 0, 500, [500, 0, 0]),
+            ("both", 200, 100, [300, 200, 200]),
+        ] {
+            let mut latency = SyncLatency::default();
+            let estimates =
+                [1, 2, 2].map(|mb| latency.on_sync(mb << 20, latency_ms + mb * ms_per_mb));
+            assert_eq!(estimates, expected, "{disk}");
+        }
+    }
+}
