@@ -45,16 +45,12 @@ impl FlowControl {
     ///
     /// Call this after each flush. `has_backlog` is whether that left anything queued.
     pub(crate) fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
-        let mut needed = shared
-            .server
-            .history
-            .backlog
-            .needed_pause()
-            .max(shared.core.memory.snapshot_pause.get());
+        let mut for_disk = shared.server.history.backlog.needed_pause();
+        let mut needed = shared.core.memory.snapshot_pause.get();
         let is_notified =
             shared.has_flow_news.load(Relaxed) && shared.has_flow_news.swap(false, Acquire);
         let has_news = has_backlog || is_notified;
-        if needed == WritePause::None && !has_news && self.next_review.is_none() {
+        if needed.max(for_disk) == WritePause::None && !has_news && self.next_review.is_none() {
             return;
         }
 
@@ -73,10 +69,16 @@ impl FlowControl {
             // A backup or a trial has no clients to send away.
             if directory.members.contains_key(&link.server()) {
                 replace_backlog_with_snapshot(shared, link);
+
+                // A ZooKeeper learner would take the room that the light writers leave.
+                if for_disk == WritePause::All && link.side == Side::Leader && link.ignores_pauses()
+                {
+                    for_disk = WritePause::Large;
+                }
             }
         }
 
-        let pause = self.decide(shared.core.write_pause.get(), needed, now);
+        let pause = self.decide(shared.core.write_pause.get(), needed.max(for_disk), now);
         shared.core.write_pause.set(pause);
         links.values().for_each(|link| link.announce_pause(pause));
 
