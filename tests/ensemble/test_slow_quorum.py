@@ -94,6 +94,33 @@ def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
 
 
+@pytest.mark.needs("zookeeper")
+@pytest.mark.needs("cc")
+def test_a_writer_on_a_zookeeper_follower_leaves_a_slow_leaders_disk_to_the_others_too(scope):
+    settings = [setting for setting in SETTINGS if setting != "forceSync=no"]
+    cluster = Cluster(scope).configure("joo", *settings, sync_delay=0)
+    zookeeper, follower, leader = cluster.servers
+    leader.configure("memoryLimitInMb=256")
+    cluster.start()
+    heavy, *quiet = (server.client(timeout_ms=600_000) for server in (zookeeper, follower, leader))
+    heavy.create("/value")
+    leader.set_sync_delay(0.5)
+    is_over = threading.Event()
+
+    def write():
+        while not is_over.is_set():
+            heavy.pipeline([wire.set_data("/value", bytes(100_000))] * 100)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writes = pool.submit(write)
+        try:
+            wait("several times the disk's queue", lambda: leader.mntr("proposal_count") > 800)
+            equal([client.one(wire.set_data("/value", b"")) for client in quiet * 3], [0] * 6)
+        finally:
+            is_over.set()
+        writes.result()
+
+
 def start_with_zookeeper_observer(scope):
     cluster = Cluster(scope)
     cluster.configure("ooo", *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
