@@ -447,11 +447,6 @@ mod tests {
         purging.join().unwrap();
         assert_eq!(snapshots(), 3);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn own_clients_get_a_part_of_each_sync_while_learners_keep_the_backlog_full() {
