@@ -42,6 +42,15 @@ impl FailedLeaders {
         self.last_attempt = now - self.elected_at;
     }
 
+    /// The role ended after an epoch was proposed, but before this server could serve. An excluded
+    /// candidate may be the cause, because a leader steps down if a voter is ahead of it. Each
+    /// therefore gets one more attempt.
+    pub(crate) fn on_unfinished_epoch(&mut self) {
+        for (_, count) in &mut self.failures {
+            *count = (*count).min(FAILURES_TO_EXCLUDE - 1);
+        }
+    }
+
     pub(crate) fn on_success(&mut self) {
         self.failures.clear();
     }
@@ -130,6 +139,24 @@ mod tests {
                 "{failures} failures, {peers:?}"
             );
         }
+    }
+
+    #[test]
+    fn an_excluded_candidate_that_is_ahead_of_the_winner_gets_another_attempt() {
+        let mut bench = connected(2, &[1, 3]);
+        (0..2).for_each(|_| fail_to_follow_3(&mut bench));
+        assert_eq!(winner(&mut bench, &[(3, 3), (1, 2)]), Some(2));
+
+        bench.join(3, 3, 1);
+        bench.disk();
+        assert!(
+            bench
+                .ack_epoch(3, Some(1), z(1, 9))
+                .contains(&"looking".to_string())
+        );
+
+        bench.pass(200);
+        assert_eq!(winner(&mut bench, &[(3, 3), (1, 2)]), Some(3));
     }
 
     #[test]

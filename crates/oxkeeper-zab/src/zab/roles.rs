@@ -99,7 +99,8 @@ impl Zab {
             Role::Following(follower) if follower.epoch().is_none() => {
                 failed.on_failure(now, follower.leader())
             }
-            _ => {}
+            Role::Leading(_) | Role::Following(_) => failed.on_unfinished_epoch(),
+            Role::Looking(_) => {}
         }
 
         let has_served = match &self.role {
