@@ -15,8 +15,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The interval between progress checks, in simulated milliseconds.
 const POLL_MS: u64 = 200;
 
-/// The most epochs that session expiries may exhaust during convergence, with a margin.
-const CONVERGENCE_EPOCHS_MAX: usize = 5;
+/// How often convergence may begin its wait again because the leader has changed.
+const CONVERGENCE_WAITS_MAX: usize = 5;
 
 /// Longer than any pause of a client between two connections.
 const RECONNECT_US_MAX: u64 = 3_000_000;
@@ -177,9 +177,9 @@ impl World {
             + 4 * self.options.tick_ms;
 
         // The margin covers clock drift and reporting by learners. A new leader resets every
-        // timeout, and the expiries can exhaust an epoch.
+        // timeout.
         let mut since = self.now;
-        for _ in 0..CONVERGENCE_EPOCHS_MAX {
+        for _ in 0..CONVERGENCE_WAITS_MAX + self.epochs_filled_by_expiries() {
             // A client sends no pings while it pauses before a dial, and that pause can exceed a
             // short session timeout.
             let limit = self.now + RECONNECT_US_MAX;
@@ -210,6 +210,14 @@ impl World {
         }
 
         Some(since)
+    }
+
+    /// Each expiry takes a zxid, so no server can close the open sessions in fewer epochs, and each
+    /// epoch costs a session timeout. This is 0 unless the run has short epochs.
+    fn epochs_filled_by_expiries(&self) -> usize {
+        let sessions = self.check.model.sessions.len();
+        let epoch_txns = self.options.counter_max().unwrap_or(u32::MAX);
+        sessions / epoch_txns as usize
     }
 
     fn check_final_state(&mut self) {
