@@ -162,7 +162,7 @@ pub(super) fn outcome(code: ErrorCode) -> Result {
 }
 
 fn check_backlog(viewer: &Viewer) -> Result<()> {
-    if viewer.server.history.backlog.is_full() {
+    if viewer.server.history.backlog.room_for_clients() == 0 {
         return Err(unavailable(
             "the server's disk is overloaded; the change was not made",
         ));
@@ -259,7 +259,7 @@ impl<'a> Session<'a> {
 
     /// `None` if the core closed the connection or the time ran out.
     async fn call(&mut self, op: OpCode, body: Vec<u8>) -> Option<ErrorCode> {
-        self.viewer.server.history.backlog.grow(body.len());
+        self.viewer.server.history.backlog.on_submitted(body.len());
         let core = &self.console.app.backend.reporter.core;
         core.writes
             .on_submitted(request_weight(op, &body, &self.viewer.ids));
