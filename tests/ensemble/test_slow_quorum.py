@@ -115,7 +115,13 @@ def test_a_writer_on_a_zookeeper_follower_leaves_a_slow_leaders_disk_to_the_othe
         writes = pool.submit(write)
         try:
             wait("several times the disk's queue", lambda: leader.mntr("proposal_count") > 800)
-            equal([client.one(wire.set_data("/value", b"")) for client in quiet * 3], [0] * 6)
+            for client in quiet * 3:
+                before = leader.mntr("proposal_count")
+                equal(client.one(wire.set_data("/value", b"")), 0)
+
+                # The disk's queue holds up to 640 of them.
+                overtaken_by = leader.mntr("proposal_count") - before
+                assert overtaken_by < 2000
         finally:
             is_over.set()
         writes.result()
