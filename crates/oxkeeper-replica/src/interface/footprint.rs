@@ -53,19 +53,20 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
         expanded_bytes(op, body, auth) + identity_bytes(auth)
     };
 
-    match op {
-        OpCode::Multi => weight(bytes) + parts_weight(estimate_parts(body)),
-        _ => weight(bytes),
-    }
+    weight(bytes) + request_parts_weight(op, body)
 }
 
 /// The memory that a write takes beyond that of any request.
 pub(crate) fn held_size(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
-    let parts = match op {
-        OpCode::Multi => estimate_parts(body),
+    expanded_bytes(op, body, auth) + request_parts_weight(op, body)
+}
+
+#[inline]
+fn request_parts_weight(op: OpCode, body: &[u8]) -> usize {
+    match op {
+        OpCode::Multi => parts_weight(estimate_parts(body)),
         _ => 0,
-    };
-    expanded_bytes(op, body, auth) + parts_weight(parts)
+    }
 }
 
 /// The most parts that a multi may have with this much room for writes. While it is prepared or

@@ -28,11 +28,18 @@ pub(super) enum ClientZxid {
     Advanced,
 }
 
+#[inline]
+pub(super) fn is_restore(op: OpCode) -> bool {
+    matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+}
+
 /// The zxid from which a setWatches asks. `None` for any other request.
 #[inline]
 fn relative_zxid(request: ReadRequest) -> Option<Zxid> {
-    let is_restore = matches!(request.op, OpCode::SetWatches | OpCode::SetWatches2);
-    let bytes = request.body.first_chunk().filter(|_| is_restore)?;
+    let bytes = request
+        .body
+        .first_chunk()
+        .filter(|_| is_restore(request.op))?;
     Some(Zxid(i64::from_be_bytes(*bytes)))
 }
 

@@ -1,22 +1,20 @@
 //! The storage state shared by the threads that write, send and receive transactions and snapshots.
 
+pub use crate::shared::backlog::Backlog;
+
 use crate::shared::member_history::MemberHistory;
 use crate::shared::needed_files::NeededFiles;
 use crate::shared::options::FileOptions;
 use crate::shared::state::SharedState;
-use crate::shared::sync_latency::SyncLatency;
-use crate::shared::write_pause::pause_for;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use oxkeeper_machine::sync::{Arc, Mutex, MutexGuard};
-use oxkeeper_proto::internal::WritePause;
 use oxkeeper_replica::State;
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::internal::LogPositions;
 use oxkeeper_storage::snapshot::SnapshotWriter;
 use oxkeeper_tree::Tree;
-use oxkeeper_types::limits::DISK_BYTES_MAX;
 
 /// What the log and snapshot code needs from the rest of the server.
 #[derive(Clone)]
@@ -33,119 +31,6 @@ pub struct ReceivedSnapshot {
     pub tree: Tree,
     /// Removes its file if it is dropped before the snapshot is installed.
     pub writer: SnapshotWriter,
-}
-
-/// Bytes waiting to be logged, counted from when a request is read. Producers check it for
-/// back-pressure.
-#[derive(Debug)]
-pub struct Backlog {
-    bytes: AtomicUsize,
-    bytes_max: AtomicUsize,
-    /// The limit while memory is plentiful.
-    for_window: AtomicUsize,
-    /// What this server's clients may add although it is full.
-    credit: AtomicUsize,
-    sync_latency: Mutex<SyncLatency>,
-    /// Its last estimate.
-    pub(crate) sync_ms: AtomicUsize,
-}
-
-impl Default for Backlog {
-    fn default() -> Backlog {
-        Backlog {
-            bytes: AtomicUsize::new(0),
-            bytes_max: AtomicUsize::new(DISK_BYTES_MAX),
-            for_window: AtomicUsize::new(0),
-            credit: AtomicUsize::new(0),
-            sync_latency: Mutex::default(),
-            sync_ms: AtomicUsize::new(0),
-        }
-    }
-}
-
-impl Backlog {
-    pub fn grow(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Relaxed);
-    }
-
-    pub fn shrink(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes, Relaxed);
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes.load(Relaxed)
-    }
-
-    /// A ZooKeeper learner ignores pauses, and can keep the backlog full for ever. This server's clients
-    /// therefore get a quarter of what each sync frees.
-    pub(crate) fn on_synced(&self, bytes: usize) {
-        let credit = if self.is_full() { bytes / 4 } else { 0 };
-        self.credit.store(credit, Relaxed);
-        self.shrink(bytes);
-    }
-
-    /// Like [`Backlog::grow`], for a write of this server's client.
-    #[inline]
-    pub(crate) fn on_submitted(&self, bytes: usize) {
-        self.grow(bytes);
-        let spend = |credit: usize| (credit > 0).then(|| credit.saturating_sub(bytes));
-        let _ = self.credit.fetch_update(Relaxed, Relaxed, spend);
-    }
-
-    pub(crate) fn time_sync(&self, bytes: usize, ms: u64) {
-        let latency_ms = lock(&self.sync_latency).on_sync(bytes as u64, ms);
-        self.sync_ms.store(latency_ms as usize, Relaxed);
-    }
-
-    /// What may be added before it is full.
-    #[inline]
-    pub(crate) fn room(&self) -> usize {
-        self.max().saturating_sub(self.bytes())
-    }
-
-    #[inline]
-    pub(crate) fn room_for_clients(&self) -> usize {
-        self.room().max(self.credit.load(Relaxed))
-    }
-
-    /// Whether producers must pause.
-    pub fn is_full(&self) -> bool {
-        self.bytes.load(Relaxed) >= self.max()
-    }
-
-    /// Whether producers have continued although it was full.
-    pub(crate) fn is_overrun(&self) -> bool {
-        self.bytes.load(Relaxed) >= self.overrun_bytes()
-    }
-
-    pub(crate) fn overrun_bytes(&self) -> usize {
-        2 * self.max()
-    }
-
-    pub(crate) fn needed_pause(&self) -> WritePause {
-        pause_for(self.bytes.load(Relaxed), self.max())
-    }
-
-    fn max(&self) -> usize {
-        self.bytes_max
-            .load(Relaxed)
-            .max(self.for_window.load(Relaxed))
-    }
-
-    /// The most to write at once. The log's buffer keeps that size, even once memory is short.
-    pub(crate) fn batch_bytes_max(&self) -> usize {
-        2 * self.bytes_max.load(Relaxed)
-    }
-
-    /// Leaves room for this server's own writes in flight before the first pause.
-    #[inline]
-    pub(crate) fn fit_window(&self, window: usize) {
-        self.for_window.store(2 * window, Relaxed);
-    }
-
-    pub(crate) fn limit(&self, bytes: usize) {
-        self.bytes_max.store(bytes.min(DISK_BYTES_MAX), Relaxed);
-    }
 }
 
 /// The state of the data files, as visible to threads other than the disk thread.
@@ -446,21 +331,5 @@ mod tests {
         drop(owned);
         purging.join().unwrap();
         assert_eq!(snapshots(), 3);
-    }
-
-    #[test]
-    fn own_clients_get_a_part_of_each_sync_while_learners_keep_the_backlog_full() {
-        let backlog = Backlog::default();
-        backlog.limit(1000);
-        backlog.grow(2000);
-        assert_eq!(backlog.room_for_clients(), 0);
-
-        backlog.on_synced(400);
-        backlog.grow(400);
-        backlog.on_submitted(30);
-        assert_eq!(backlog.room_for_clients(), 70);
-
-        backlog.on_submitted(500);
-        assert_eq!(backlog.room_for_clients(), 0);
     }
 }

@@ -1,6 +1,7 @@
 //! The state and queues through which the server's threads communicate. Nothing here starts a
 //! thread.
 
+mod backlog;
 pub mod combiner;
 pub mod connection;
 pub(crate) mod core_message;

@@ -255,7 +255,7 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         | Protocol(_)
         | Corruption { .. }
         | WatchBudget(_)
-        | LargeWrites { .. }
+        | LargeValues { .. }
         | Burst(_) => true,
     }
 }

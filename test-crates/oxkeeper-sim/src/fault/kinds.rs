@@ -171,7 +171,7 @@ pub enum Fault {
     /// Not a failure: many clients submit requests to one server at once.
     Burst(Burst),
     /// Not a failure: all clients write large values to servers with a memory limit.
-    LargeWrites {
+    LargeValues {
         seed: u64,
     },
     ClientMoves {

@@ -37,7 +37,7 @@ pub(super) fn plan(options: &RunOptions, others: &[(u64, Fault)]) -> Vec<(u64, F
     let r = &mut Rng::named(options.seed, "large writes");
     let wave = |r: &mut Rng| {
         let at = r.pick(others).0.saturating_sub(r.below(LEAD_US_MAX));
-        (at, Fault::LargeWrites { seed: r.draw() })
+        (at, Fault::LargeValues { seed: r.draw() })
     };
     (0..r.between(1, WAVES_MAX)).map(|_| wave(r)).collect()
 }
@@ -45,7 +45,7 @@ pub(super) fn plan(options: &RunOptions, others: &[(u64, Fault)]) -> Vec<(u64, F
 impl World {
     /// Every client pipelines values that can exceed its server's window, and reads them back. Some
     /// then give up on their connection.
-    pub(super) fn submit_large_writes(&mut self, seed: u64) {
+    pub(super) fn submit_large_values(&mut self, seed: u64) {
         let r = &mut Rng::named(seed, "wave");
         for c in 0..self.clients.len() {
             let client = &self.clients[c];

@@ -156,7 +156,7 @@ impl World {
             Fault::Protocol(fault) => self.inject_protocol_fault(fault),
             Fault::Fill(fill) => self.fill(&fill),
             Fault::WatchBudget(budget) => self.advance_watch_budget(budget),
-            Fault::LargeWrites { seed } => self.submit_large_writes(seed),
+            Fault::LargeValues { seed } => self.submit_large_values(seed),
             Fault::Burst(burst) => self.schedule_burst(burst),
             Fault::Strain(strain) => self.strain(strain),
             Fault::Transport(fault) => self.inject_transport_fault(fault),

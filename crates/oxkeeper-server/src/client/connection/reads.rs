@@ -8,6 +8,7 @@ use crate::client::gate::{Demand, wait_max};
 use crate::client::large_read::{LargeRead, LargeReads, Precedence, Running};
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Protocol, Request};
+use crate::client::restore::is_restore;
 use crate::client::restriction::{deny_watch, is_watch_denied};
 use crate::client::scratch::Buffers;
 use crate::client::tentative_watch::TentativeWatch;
@@ -116,8 +117,7 @@ impl Connection {
             .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
 
         let request = ReadRequest { xid, op, body };
-        let is_restore = matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
-        if is_restore {
+        if is_restore(op) {
             self.admit_restore(port, state, request, pass)?;
         }
 
@@ -148,7 +148,7 @@ impl Connection {
         };
         let is_large = self.output.is_large(self.reads.response_cost);
         if is_large
-            && !is_restore
+            && !is_restore(op)
             && let Err(stop) = self.pass_gate(port, Demand::Read { is_large }, pass)
         {
             out.truncate(start);

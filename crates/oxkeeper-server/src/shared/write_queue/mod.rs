@@ -14,7 +14,7 @@ mod fair;
 
 pub(crate) use commit_window::{CommitWindow, Round};
 
-use super::history::Backlog;
+use super::backlog::Backlog;
 use super::memory::{Account, MemoryState};
 use crate::util::lock::lock;
 use fair::{FairQueue, Key};
