@@ -104,6 +104,7 @@ def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapsh
 
     slow.host.change_download_rate(2 * LINK_RATE)
     wait("the member to serve", is_ready)
+    assert "more than syncLimit behind" not in slow.log.read_text()
 
 
 def test_a_backlog_that_the_leader_still_has_in_memory_is_replaced_by_a_snapshot_too(cluster):

@@ -165,25 +165,30 @@ fn replace_backlog_with_snapshot(shared: &PeerShared, link: &PeerLink) {
 /// Publishes whether this server lags. While it does, the core closes its client connections, and
 /// its observers must find another master.
 pub(crate) fn publish_own_lag(shared: &PeerShared, is_lagging: bool) {
-    let published = &shared.server.history.member.is_lagging;
-    if published.swap(is_lagging, Relaxed) == is_lagging {
+    let member = &shared.server.history.member;
+    if member.is_lagging.swap(is_lagging, Relaxed) == is_lagging {
         return;
     }
 
     // The `peers` thread opens or closes the port for observers.
     shared.tell(|_| {});
-    if is_lagging {
+    if !is_lagging {
+        tracing::info!("this server no longer lags behind a leader");
+        return;
+    }
+
+    if member.has_only_snapshot.load(Relaxed) {
+        tracing::info!("this server admits clients once it has the writes after its snapshot");
+    } else {
         tracing::warn!(
             "this server is more than syncLimit behind the leader, so it closes its client \
              connections until it has caught up. Check its disk, its CPU and the network"
         );
-        lock(&shared.links)
-            .values()
-            .filter(|link| link.side == Side::Leader)
-            .for_each(|link| link.shut_down());
-    } else {
-        tracing::info!("this server no longer lags behind a leader");
     }
+    lock(&shared.links)
+        .values()
+        .filter(|link| link.side == Side::Leader)
+        .for_each(|link| link.shut_down());
 }
 
 #[cfg(test)]
