@@ -217,6 +217,22 @@ def test_zookeeper_can_lead_a_member_that_has_lagged(cluster):
     check_caught_up(slow, zookeeper.client())
 
 
+@pytest.mark.needs("zookeeper")
+def test_a_zookeeper_leader_that_needs_a_slow_member_is_not_asked_for_a_snapshot(cluster):
+    slow, other, leader = cluster.configure("ooj", *SETTINGS, own_hosts=True).start()
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+    slow.stop()
+    write(writer, 4)
+    other.stop()
+
+    slow.host.limit_download([leader.host], LINK_RATE)
+    slow.start()
+
+    wait("the member to serve", slow.mode)
+    assert "requesting a snapshot" not in slow.log.read_text()
+
+
 @pytest.mark.needs("cc")
 def test_reads_do_not_fill_the_memory_of_a_member_with_a_slow_disk(cluster):
     cluster.configure("ooo", *SETTINGS, "syncLimit=600", "forceSync=yes", sync_delay=0, memory_limit_mib=LIMIT_MIB)

@@ -11,6 +11,7 @@ use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::persist::{Persist, TxnBytes};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
+use crate::catch_up_limits::CatchUpLimits;
 use crate::degraded::Health;
 use crate::disk::{Disk, RoleGeneration};
 use crate::election::Election;
@@ -21,7 +22,6 @@ use crate::misbehaved::Misbehaved;
 use crate::options::{Durable, ZabSettings};
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Quorums;
-use crate::snapshot_limits::SnapshotLimits;
 
 /// The shortest silence after which a leader is suspected.
 const SUSPICION_MIN: Millis = Millis(1000);
@@ -40,7 +40,7 @@ pub(crate) struct Core {
     /// Identifies the current role.
     pub generation: RoleGeneration,
     pub health: Health,
-    pub snapshot_limits: SnapshotLimits,
+    pub catch_up_limits: CatchUpLimits,
     /// When the oracle last responded. `None` while it is not needed.
     pub oracle_responded: Option<Millis>,
     /// The history cannot be truncated as a leader requested, or is wrong. Only a snapshot can
@@ -48,6 +48,8 @@ pub(crate) struct Core {
     pub needs_snapshot: bool,
     /// The same for the current leader only.
     pub expected_snapshot: Option<ExpectedSnapshot>,
+    /// See [`crate::Event::PreferSnapshot`].
+    pub prefers_snapshot: bool,
     pub participation: Participation,
     /// The highest zxid known to be committed since the process started. Invariant:
     /// `committed <= history.last_logged()`. It decreases only from ⟨e, 0⟩, which names a ZooKeeper
@@ -92,10 +94,11 @@ impl Core {
             settings,
             disk: Disk::default(),
             generation: RoleGeneration::default(),
-            snapshot_limits: SnapshotLimits::default(),
+            catch_up_limits: CatchUpLimits::default(),
             oracle_responded: None,
             needs_snapshot: false,
             expected_snapshot: None,
+            prefers_snapshot: false,
             participation: Participation::default(),
             committed: Zxid::ZERO,
             committed_txn: Zxid::ZERO,
@@ -120,12 +123,12 @@ impl Core {
         Millis(self.settings.tick.0 * i64::from(self.settings.init_limit))
     }
 
-    /// How long `learner` may take to store a snapshot.
-    pub(crate) fn snapshot_time(&self, learner: ServerId) -> Millis {
+    /// How long `learner` may take to store a DIFF or a snapshot.
+    pub(crate) fn catch_up_time(&self, learner: ServerId) -> Millis {
         Millis(
             self.init_time()
                 .0
-                .saturating_mul(self.snapshot_limits.factor(learner)),
+                .saturating_mul(self.catch_up_limits.factor(learner)),
         )
     }
 
@@ -180,9 +183,9 @@ impl Core {
     /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if
     /// the history needs a snapshot or has lost data.
     pub(crate) fn usable_last(&self) -> Zxid {
-        let is_usable =
-            !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
-        if is_usable {
+        let wants_snapshot =
+            self.needs_snapshot || self.prefers_snapshot || self.expected_snapshot.is_some();
+        if !wants_snapshot && !self.health.is_degraded() {
             self.history.last_logged()
         } else {
             Zxid::NONE
@@ -263,6 +266,7 @@ impl Core {
         // Given the assertion, this lowers `committed` only from ⟨e, 0⟩.
         self.committed = self.committed.min(zxid);
         self.needs_snapshot = false;
+        self.prefers_snapshot = false;
         self.expected_snapshot = None;
 
         self.history.reset(zxid);

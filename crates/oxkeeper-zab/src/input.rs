@@ -133,6 +133,10 @@ pub enum Event {
     RequestSnapshot {
         abstain: bool,
     },
+    /// The history is intact, but a snapshot is cheaper than what it lacks: ends the role and requests
+    /// one. The request lapses if a leader does not respond to it. Not API.
+    #[doc(hidden)]
+    PreferSnapshot,
     /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an
     /// empty history, so that it counts towards the leader's quorum whatever it holds.
     ExpectSnapshot {
@@ -155,6 +159,12 @@ pub enum Event {
     StillFollows {
         link: LinkId,
         after: Millis,
+    },
+    /// This leader stops reading a learner's link, or resumes. See [`crate::Zab::unread_since`].
+    /// Not API.
+    #[doc(hidden)]
+    LinkUnread {
+        link: LinkId,
     },
     /// A learner still followed this leader at this time. See [`crate::Zab::led_at`]. Not API.
     #[doc(hidden)]

@@ -67,6 +67,7 @@
 
 #![forbid(unsafe_code)]
 
+mod catch_up_limits;
 mod core;
 mod degraded;
 mod disk;
@@ -86,7 +87,6 @@ pub mod options;
 pub mod output;
 pub mod quorum;
 pub mod report;
-mod snapshot_limits;
 mod sync_plan;
 #[cfg(test)]
 mod testing;

@@ -197,10 +197,12 @@ impl Zab {
             }
             Event::StillFollows { link, after } => return self.on_still_follows(now, link, after),
             Event::Followed { server, at } => return self.on_followed(now, server, at),
+            Event::LinkUnread { link } => return self.on_link_unread(now, link),
             Event::LeaderResponded => return self.on_leader_responded(now),
             Event::LeaderLost => return self.end_role(now, LinkEnd::Unheard, out),
             Event::Participate(participation) => return self.participate(now, participation, out),
             Event::ExpectSnapshot { disown } => return self.expect_snapshot(disown),
+            Event::PreferSnapshot => return self.prefer_snapshot(now, out),
             Event::Retire => return self.on_retire(now, out),
             Event::RequestSnapshot { abstain } => {
                 outputs.repair_started |= self.start_repair(now, abstain, out);

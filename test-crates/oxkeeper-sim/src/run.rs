@@ -275,8 +275,8 @@ impl World {
 
     /// Waits until all servers have caught up, or for a time limit. Returns false on a violation.
     fn wait_until_caught_up(&mut self) -> bool {
-        // As in ZooKeeper, a learner never joins if its link needs longer than `initLimit` for the
-        // history. So the second attempt has a wide window.
+        // A learner needs several attempts if its link takes longer than `initLimit` for the history.
+        // So the second wait has a wide window.
         for window in [0, Knobs::default().window_bytes] {
             if self.any_server_lags() {
                 machine::widen_windows(window);

@@ -82,6 +82,8 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "new-voter-not-counted",
             "outdated-list-returns",
             "silent-leader-followed",
+            "slow-diff-repeats",
+            "snapshot-preference-stays",
             "votes-of-the-old-list",
             "waits-for-who-has-left",
         ],

@@ -120,4 +120,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.commits.start <= self.txns.start",
         )],
     },
+    Mutant {
+        name: "snapshot-preference-stays",
+        what: "a learner keeps requesting a snapshot from a leader that cannot count it",
+        like: "a slow follower that a ZooKeeper leader's quorum needs",
+        edits: &[("zab/src/zab/roles.rs", "follower.awaits_plan()", "false")],
+    },
+    Mutant {
+        name: "slow-diff-repeats",
+        what: "a DIFF that outlasts initLimit gets no more time at the next attempt",
+        like: "",
+        edits: &[(
+            "zab/src/leader/learner.rs",
+            "matches!(self.state, State::Syncing(_))",
+            "matches!(self.state, State::Syncing(Sending::Snapshot | Sending::SnapshotSent))",
+        )],
+    },
 ];

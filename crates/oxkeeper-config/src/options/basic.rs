@@ -183,7 +183,7 @@ pub(super) const ROWS: &[OptionDef] = &[
             max: 1.0,
             default: 0.33,
         },
-        "Catch up a learner from on-disk logs up to this fraction of the tree's size; negative \
+        "Catch up a learner from on-disk logs up to this fraction of the data's size; negative \
          disables it.",
     ),
     g(

@@ -142,6 +142,11 @@ impl Follower {
         }
     }
 
+    /// Whether it has sent ACKEPOCH, and waits for DIFF, TRUNC or SNAP.
+    pub(crate) fn awaits_plan(&self) -> bool {
+        matches!(&self.phase, Phase::Sync(sync) if sync.awaits_plan())
+    }
+
     pub(crate) fn serves(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_) | Phase::Inform(_))
     }

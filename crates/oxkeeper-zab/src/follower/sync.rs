@@ -123,6 +123,10 @@ impl Sync {
         self.epoch
     }
 
+    pub(crate) fn awaits_plan(&self) -> bool {
+        matches!(self.step, Step::Plan)
+    }
+
     /// How long the leader may be silent; `None` while the I/O layer watches the stream of a
     /// snapshot, and while the leader waits for this server to store it.
     pub(crate) fn timeout(&self, core: &Core) -> Option<Millis> {

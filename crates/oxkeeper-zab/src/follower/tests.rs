@@ -408,6 +408,22 @@ fn impossible_truncation_requests_snapshot() {
 }
 
 #[test]
+fn a_preference_for_a_snapshot_lapses_if_a_leader_does_not_respond() {
+    let request = ["9 ACKEPOCH 1 -1 kept 1.5"];
+    let mut f = Bench::discovered(1, 5);
+    f.step(Event::PreferSnapshot);
+    assert_eq!(meet_next_leader(&mut f, 3), request);
+
+    f.packet(9, Packet::Snap { zxid: z(2, 1) });
+    f.closed(9);
+    assert_eq!(meet_next_leader(&mut f, 4), request, "it had responded");
+
+    f.closed(9);
+    f.pass(200);
+    assert_eq!(meet_next_leader(&mut f, 5), ["9 ACKEPOCH 1 1.5"]);
+}
+
+#[test]
 fn learner_needing_snapshot_refuses_diff_and_trunc() {
     for packet in [
         Packet::Diff { zxid: z(1, 5) },

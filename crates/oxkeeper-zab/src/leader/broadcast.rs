@@ -176,7 +176,7 @@ impl Leader {
             .get_mut(&link)
             .expect("an ACK comes from a learner");
         if zxid.counter() == 0 {
-            core.snapshot_limits.reset(learner.id);
+            core.catch_up_limits.reset(learner.id);
         }
 
         // Counter 0 acknowledges UPTODATE. An observer's ACK is ignored (QP084).

@@ -21,6 +21,8 @@ pub(super) struct Learner {
     /// The learner still followed this leader at this time. It counts from a packet of ours,
     /// because the learner's can be delayed for any time. `None` until ACKEPOCH.
     pub followed_at: Option<Millis>,
+    /// When this leader last stopped or resumed reading the link.
+    pub unread_at: Option<Millis>,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding
     /// proposals before NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on
     /// ([`Learner::acked_as_voter`]).
@@ -85,6 +87,7 @@ impl Learner {
             has_leases: false,
             offered_at: now,
             followed_at: None,
+            unread_at: None,
             acked: Zxid::ZERO,
             state: State::Introduced,
         }
@@ -111,11 +114,8 @@ impl Learner {
         self.acked >= zxid || progress.awaited_since.is_none()
     }
 
-    pub(crate) fn awaits_snapshot(&self) -> bool {
-        matches!(
-            self.state,
-            State::Syncing(Sending::Snapshot | Sending::SnapshotSent)
-        )
+    pub(crate) fn is_catching_up(&self) -> bool {
+        matches!(self.state, State::Syncing(_))
     }
 
     /// Its highest ACK, if that counts towards commits.

@@ -20,6 +20,22 @@ impl Leader {
         self.is_established().then_some(self.led_at)
     }
 
+    pub(crate) fn on_link_unread(&mut self, now: Millis, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.unread_at = Some(now);
+        }
+    }
+
+    /// See [`crate::Zab::unread_since`].
+    pub(crate) fn unread_since(&self, is_member: impl Fn(ServerId) -> bool) -> Option<Millis> {
+        self.learners
+            .values()
+            .filter(|learner| learner.is_synced() && !learner.has_leases && is_member(learner.id))
+            .filter(|learner| learner.followed_at < learner.unread_at)
+            .filter_map(|learner| learner.followed_at)
+            .min()
+    }
+
     /// A synchronising learner, which gets no PINGs, reports that it still followed at least
     /// `after` LEADERINFO was sent.
     ///

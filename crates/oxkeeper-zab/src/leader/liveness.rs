@@ -17,18 +17,18 @@ use crate::output::{LinkEnd, Output};
 
 /// How long `learner` may take for its current step of the handshake.
 fn init_time(core: &Core, learner: &Learner) -> Millis {
-    if learner.awaits_snapshot() {
-        core.snapshot_time(learner.id)
+    if learner.is_catching_up() {
+        core.catch_up_time(learner.id)
     } else {
         core.init_time()
     }
 }
 
-/// A learner that times out on a snapshot may only have a slow disk, so its next attempt gets twice
-/// as long.
-fn extend_snapshot_time(core: &mut Core, learner: &Learner) {
-    if learner.awaits_snapshot() {
-        core.snapshot_limits.double(learner.id);
+/// A learner that times out while it catches up may only be slow, so its next attempt gets twice as
+/// long.
+fn extend_catch_up_time(core: &mut Core, learner: &Learner) {
+    if learner.is_catching_up() {
+        core.catch_up_limits.double(learner.id);
     }
 }
 
@@ -42,7 +42,7 @@ impl Leader {
     ) -> RoleOutcome {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
             for learner in self.learners.values() {
-                extend_snapshot_time(core, learner);
+                extend_catch_up_time(core, learner);
             }
             return RoleOutcome::Over(LinkEnd::Silent);
         }
@@ -93,7 +93,7 @@ impl Leader {
 
         for link in &late {
             if let Some(learner) = self.learners.get(link) {
-                extend_snapshot_time(core, learner);
+                extend_catch_up_time(core, learner);
             }
             self.close(*link, LinkEnd::Silent, out);
         }
@@ -116,8 +116,8 @@ impl Leader {
                     .learners
                     .values()
                     .filter(|l| counts_for_epoch(core, l.id, l.observer));
-                // A voter that has timed out on a snapshot before gets a multiple of `initLimit`.
-                let longest = voters.map(|l| core.snapshot_time(l.id)).max();
+                // A voter that has timed out before gets a multiple of `initLimit`.
+                let longest = voters.map(|l| core.catch_up_time(l.id)).max();
                 Some(establishing.since + longest.unwrap_or(core.init_time()))
             }
             Phase::Broadcast(_) => None,

@@ -349,7 +349,7 @@ impl Master {
                 if state.awaits_ack() && *zxid == Zxid::new(self.epoch, 0) =>
             {
                 if let Some(id) = id {
-                    core.snapshot_limits.reset(id);
+                    core.catch_up_limits.reset(id);
                 }
                 send(link, Packet::UpToDate { zxid: Zxid::NONE }, out);
                 State::Synced
@@ -500,9 +500,7 @@ impl Master {
 
         self.next_check = now + core.half_tick();
         self.observers.retain(|&link, observer| {
-            let installing = observer
-                .id
-                .filter(|_| observer.state == State::SnapshotSent);
+            let catching_up = observer.id.filter(|_| observer.state.awaits_ack());
             let limit = match observer.state {
                 State::Queued { .. }
                 | State::ReadingLog { .. }
@@ -511,14 +509,14 @@ impl Master {
                     return true;
                 }
                 State::Ahead { .. } | State::Synced => core.sync_time(),
-                _ => installing.map_or(core.init_time(), |id| core.snapshot_time(id)),
+                _ => catching_up.map_or(core.init_time(), |id| core.catch_up_time(id)),
             };
             if now < observer.since + limit {
                 return true;
             }
 
-            if let Some(id) = installing {
-                core.snapshot_limits.double(id);
+            if let Some(id) = catching_up {
+                core.catch_up_limits.double(id);
             }
             out.push(Output::CloseLink {
                 link,

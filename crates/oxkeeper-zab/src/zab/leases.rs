@@ -33,11 +33,29 @@ impl Zab {
             .then(|| leader.find_led_at(&self.core, now, presumed))
     }
 
+    /// A member without leases reports its active sessions only in its responses to PINGs. If this
+    /// leader has left such responses unread, it knows nothing of those sessions since the returned
+    /// time. Not API.
+    #[doc(hidden)]
+    pub fn unread_since(&self) -> Option<Millis> {
+        let Role::Leading(leader) = &self.role else {
+            return None;
+        };
+
+        leader.unread_since(|server| self.ensemble().member(server).is_some())
+    }
+
     /// A learner suspects a silent leader after this time at the latest, even if it does not
     /// otherwise leave early. Not API.
     #[doc(hidden)]
     pub fn limit_suspicion_time(&mut self, limit: Option<Millis>) {
         self.core.suspicion_limit = limit;
+    }
+
+    pub(super) fn on_link_unread(&mut self, now: Millis, link: LinkId) {
+        if let Role::Leading(leader) = &mut self.role {
+            leader.on_link_unread(now, link);
+        }
     }
 
     pub(super) fn on_still_follows(&mut self, now: Millis, link: LinkId, after: Millis) {

@@ -52,6 +52,15 @@ impl Zab {
         }
     }
 
+    pub(super) fn prefer_snapshot(&mut self, now: Millis, out: &mut Vec<Output>) {
+        if self.core.health.is_repairing() || self.core.disk.is_replacing() {
+            return;
+        }
+
+        self.end_role(now, LinkEnd::RoleOver, out);
+        self.core.prefers_snapshot = true;
+    }
+
     /// Returns false, and does nothing, while the disk is finishing an earlier repair.
     pub(super) fn start_repair(
         &mut self,

@@ -81,6 +81,12 @@ impl Zab {
         self.core.election.leave();
         self.core.expected_snapshot = None;
 
+        // A ZooKeeper leader does not count a learner that requests a snapshot. If its quorum needs
+        // this one, it never responds.
+        if matches!(&self.role, Role::Following(follower) if follower.awaits_plan()) {
+            self.core.prefers_snapshot = false;
+        }
+
         self.record_outcome(now);
         self.role = Role::Looking(Looking::new(now, now + self.election_pause()));
         out.push(Output::Role(RoleChange::Looking));

@@ -99,6 +99,8 @@ impl Grantor {
     /// Say the grace period is 1 s, and the network fails from 10 s to 15 s. The horizon stays at
     /// 11 s. The first follower to return may complete a quorum, while another has yet to report
     /// five seconds of activity. So the horizon moves again only at 16 s.
+    ///
+    /// Nor does it pass the reports of a ZooKeeper member that this leader has left unread.
     fn advance_expiry_horizon(
         &mut self,
         now: Millis,
@@ -118,9 +120,9 @@ impl Grantor {
 
         self.paused_until.take_if(|until| now >= *until);
         if self.paused_until.is_none() {
-            clients
-                .sessions_mut()
-                .set_expiry_horizon(self.led_at + self.timing.grace);
+            let read_until = consensus.zab().unread_since().unwrap_or(Millis(i64::MAX));
+            let horizon = read_until.min(self.led_at + self.timing.grace);
+            clients.sessions_mut().set_expiry_horizon(horizon);
         }
     }
 }

@@ -46,12 +46,6 @@ struct Diff {
 }
 
 impl Diff {
-    /// The leader gives up on a DIFF after `initLimit`, and would begin the same one again. A
-    /// snapshot may take as long as it needs.
-    fn is_running_out_of_time(&self, zxid: Zxid, init_limit: Duration, now: Instant) -> bool {
-        zxid < self.last && now - self.began >= init_limit / 4 * 3
-    }
-
     /// Returns whether to request a snapshot instead of the rest.
     ///
     /// If every transaction adds data, that costs the old tree and what has arrived. If they
@@ -86,13 +80,14 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    /// Counts a packet from the leader.
+    /// Counts a packet from the leader. A slow DIFF of a ZooKeeper leader is kept, because that leader
+    /// sends no snapshot on request if its quorum needs this server.
     #[inline]
     pub(crate) fn admit(
         &mut self,
         packet: &Packet,
         memory: &MemoryState,
-        init_limit: Duration,
+        is_oxkeeper: bool,
     ) -> Result<(), SnapshotNeed> {
         match (packet, &mut self.txns) {
             (Packet::Diff { zxid } | Packet::Trunc { zxid } | Packet::Snap { zxid }, _) => {
@@ -117,13 +112,11 @@ impl CatchUp {
                 if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes, self.earlier_bytes) {
                     return Err(SnapshotNeed::OutOfMemory);
                 }
-                if let Some(diff) = &mut self.diff {
-                    let now = Instant::now();
-                    if diff.is_wasteful(*zxid, txn, self.tree_bytes, now)
-                        || diff.is_running_out_of_time(*zxid, init_limit, now)
-                    {
-                        return Err(SnapshotNeed::SlowDiff);
-                    }
+                if is_oxkeeper
+                    && let Some(diff) = &mut self.diff
+                    && diff.is_wasteful(*zxid, txn, self.tree_bytes, Instant::now())
+                {
+                    return Err(SnapshotNeed::SlowDiff);
                 }
             }
             _ => {}
@@ -174,24 +167,6 @@ mod tests {
         let part = Txn::Error { code: 100 };
         assert_eq!(overhead_of(part.clone()), 512);
         assert_eq!(overhead_of(Txn::Multi(vec![part; 10])), 512 + 2560);
-    }
-
-    #[test]
-    fn a_diff_is_replaced_before_the_leader_gives_up_on_it() {
-        let diff = Diff {
-            began: Instant::now(),
-            last: Zxid(150),
-            txns: 0,
-            bytes: 0,
-        };
-        let is_replaced = |(zxid, secs)| {
-            let now = diff.began + Duration::from_secs(secs);
-            diff.is_running_out_of_time(Zxid(zxid), Duration::from_secs(20), now)
-        };
-        assert_eq!(
-            [(100, 14), (100, 15), (150, 15)].map(is_replaced),
-            [false, true, false]
-        );
     }
 
     #[test]

@@ -61,8 +61,8 @@ fn report(
 
 /// Decides when a snapshot is cheaper than a DIFF from the log.
 struct DiffLimit {
-    has_snapshot: bool,
-    /// The newest snapshot on disk may have a very different size.
+    /// The newest snapshot on disk. The tree may have grown a lot since.
+    file_bytes: u64,
     tree_bytes: u64,
     /// `snapshotSizeFactor`
     factor: f64,
@@ -73,14 +73,14 @@ impl DiffLimit {
     fn is_exceeded_by(&self, txns: usize, bytes: u64) -> bool {
         // Without a snapshot, or with a factor of 0, there is no limit
         // (`ZKDatabase.getProposalsFromTxnLog`).
-        if !self.has_snapshot || self.factor <= 0.0 {
+        if self.file_bytes == 0 || self.factor <= 0.0 {
             return false;
         }
 
         // ZooKeeper has this many in memory, however large they are.
         let is_recent = txns <= self.commit_log_count;
         let factor = if is_recent { 1.0 } else { self.factor };
-        bytes as f64 > self.tree_bytes as f64 * factor
+        bytes as f64 > self.file_bytes.max(self.tree_bytes) as f64 * factor
     }
 }
 
@@ -95,7 +95,7 @@ fn read(
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
     let limit = DiffLimit {
-        has_snapshot: !snapshots.is_empty(),
+        file_bytes: snapshots.first().map_or(0, |snapshot| snapshot.length),
         tree_bytes: shared.core.memory.ledger.balance(Account::Tree),
         factor: shared.options.history_factor,
         commit_log_count: server.files.recover.recent_max,
@@ -151,21 +151,22 @@ mod tests {
 
     #[test]
     fn a_diff_is_compared_with_the_tree_as_it_is_now() {
-        for (has_snapshot, factor, txns, bytes, is_exceeded) in [
-            (true, 0.25, 501, 250, false),
-            (true, 0.25, 501, 251, true),
-            (true, 0.25, 500, 1000, false),
-            (true, 0.25, 500, 1001, true),
-            (false, 0.25, 501, 5000, false),
-            (true, 0.0, 501, 5000, false),
+        for (file_bytes, factor, txns, bytes, is_exceeded) in [
+            (10, 0.25, 501, 250, false),
+            (10, 0.25, 501, 251, true),
+            (2000, 0.25, 501, 500, false),
+            (10, 0.25, 500, 1000, false),
+            (10, 0.25, 500, 1001, true),
+            (0, 0.25, 501, 5000, false),
+            (10, 0.0, 501, 5000, false),
         ] {
             let limit = DiffLimit {
-                has_snapshot,
+                file_bytes,
                 tree_bytes: 1000,
                 factor,
                 commit_log_count: 500,
             };
-            let case = (has_snapshot, factor, txns, bytes);
+            let case = (file_bytes, factor, txns, bytes);
             assert_eq!(limit.is_exceeded_by(txns, bytes), is_exceeded, "{case:?}");
         }
     }

@@ -23,6 +23,7 @@ use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::{Guest, LoadMeter};
+use crate::shared::memory::MemoryState;
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
@@ -147,10 +148,26 @@ impl Intake {
     /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait
     /// the peer appears silent, but by then the local disk counts as stalled too.
     fn wait_for_the_disk(&self) {
-        while self.is_disk_behind()
-            && self.link.is_open()
+        if !self.is_disk_behind() {
+            return;
+        }
+
+        self.report_unread();
+        while self.link.is_open()
             && self.shared.core.supervisor.sleep(DISK_PAUSE)
+            && self.is_disk_behind()
         {}
+        self.report_unread();
+    }
+
+    /// A learner's sessions must not expire because its reports wait in the socket.
+    fn report_unread(&self) {
+        if self.link.side == Side::Leader {
+            let link = self.link.id;
+            self.shared
+                .core
+                .enqueue(to_core(ZabEvent::LinkUnread { link }));
+        }
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
@@ -457,7 +474,7 @@ impl FrameDecoder {
                     }
 
                     if link.side != Side::Leader {
-                        self.admit_from_leader(&mut packet, shared)?;
+                        self.admit_from_leader(&mut packet, &shared.core.memory)?;
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
@@ -534,11 +551,9 @@ impl FrameDecoder {
     fn admit_from_leader(
         &mut self,
         packet: &mut Packet,
-        shared: &PeerShared,
+        memory: &MemoryState,
     ) -> Result<(), EndReason> {
-        let memory = &shared.core.memory;
-        let init_limit = shared.options.snapshot_pause_max;
-        if let Err(need) = self.held.admit(packet, memory, init_limit) {
+        if let Err(need) = self.held.admit(packet, memory, self.is_oxkeeper) {
             return Err(self.request_snapshot(need));
         }
         if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
@@ -559,8 +574,7 @@ impl FrameDecoder {
     #[cold]
     fn request_snapshot(&mut self, need: SnapshotNeed) -> EndReason {
         tracing::warn!("{need}");
-        self.events
-            .push(Event::RequestSnapshot { abstain: false }.into());
+        self.events.push(to_core(ZabEvent::PreferSnapshot));
         match need {
             SnapshotNeed::OutOfMemory => EndReason::OutOfMemory,
             SnapshotNeed::SlowDiff => EndReason::SlowDiff,

@@ -255,8 +255,7 @@ fn finish(shared: &PeerShared, link: &PeerLink, reason: &str) {
 
     if *lock(&link.own_lag) == LagNotice::BeyondTree {
         tracing::info!("requesting a snapshot, which is smaller than what this server has missed");
-        let event = ReplicaEvent::RequestSnapshot { abstain: false };
-        shared.core.enqueue(event);
+        shared.core.enqueue(to_core(Event::PreferSnapshot));
     }
 
     if link.end() {

@@ -15,6 +15,25 @@ fn synced_learners_are_pinged_twice_per_tick() {
 }
 
 #[test]
+fn a_paused_link_is_unread_until_a_later_ping_has_its_response() {
+    let mut l = Bench::established(3);
+    l.pass(1000);
+    l.pong(2);
+    l.pass(1000);
+    l.pass(500);
+    assert_eq!(l.zab.unread_since(), None, "a late response is no pause");
+
+    l.step(Event::LinkUnread { link: LinkId(2) });
+    let first = l.zab.unread_since().unwrap();
+    l.pong(2);
+    assert!(l.zab.unread_since() > Some(first));
+
+    l.pass(1000);
+    l.pong(2);
+    assert_eq!(l.zab.unread_since(), None);
+}
+
+#[test]
 fn without_a_quorum_of_links_the_leader_steps_down() {
     let mut l = Bench::established(3);
     assert_eq!(l.closed(2), ["looking"]);

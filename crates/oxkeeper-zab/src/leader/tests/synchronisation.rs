@@ -255,6 +255,22 @@ fn init_limit_starts_after_snapshot_is_sent() {
 }
 
 #[test]
+fn a_diff_that_outlasts_init_limit_gets_twice_as_long_next_time() {
+    let mut l = Bench::established(3);
+    let seconds_until_closed = [3, 4].map(|link| {
+        l.join(link, 3, 1);
+        l.ack_epoch(link, Some(1), z(1, 2));
+        (1..100).find(|_| {
+            let lines = l.pass(1000);
+            l.pong(2);
+            lines.contains(&format!("close {link}: Silent"))
+        })
+    });
+
+    assert_eq!(seconds_until_closed, [Some(20), Some(40)]);
+}
+
+#[test]
 fn diff_from_disk_has_only_commits() {
     // QP064, older than what is in memory; ZOOKEEPER-2846 (BG019), the log holds what was never
     // committed.

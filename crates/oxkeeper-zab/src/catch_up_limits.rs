@@ -1,8 +1,8 @@
-//! Extra time for learners that cannot store a snapshot within `initLimit`.
+//! Extra time for learners that cannot catch up within `initLimit`.
 //!
-//! The protocol has no heartbeat in that phase, so a slow disk looks like a dead server. With a
-//! fixed limit such a learner would be sent snapshots forever. Each timeout therefore doubles its
-//! limit, until it has synchronised.
+//! The protocol has no heartbeat in that phase, so a slow disk or link looks like a dead server. With
+//! a fixed limit such a learner would be sent the same DIFF or snapshot forever. Each timeout
+//! therefore doubles its limit, until it has synchronised.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ const FACTOR_MAX: i64 = 64;
 const LEARNERS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SnapshotLimits(BTreeMap<ServerId, i64>);
+pub(crate) struct CatchUpLimits(BTreeMap<ServerId, i64>);
 
-impl SnapshotLimits {
+impl CatchUpLimits {
     /// The learner's limit, as a multiple of `initLimit`.
     pub(crate) fn factor(&self, learner: ServerId) -> i64 {
         self.0.get(&learner).copied().unwrap_or(1)
