@@ -160,11 +160,12 @@ pub enum Event {
         link: LinkId,
         after: Millis,
     },
-    /// This leader stops reading a learner's link, or resumes. See [`crate::Zab::unread_since`].
-    /// Not API.
+    /// Whether this leader has left a learner's input waiting. The response to a later PING also
+    /// ends that. See [`crate::Zab::unread_since`]. Not API.
     #[doc(hidden)]
     LinkUnread {
         link: LinkId,
+        is_unread: bool,
     },
     /// A learner still followed this leader at this time. See [`crate::Zab::led_at`]. Not API.
     #[doc(hidden)]

@@ -197,7 +197,9 @@ impl Zab {
             }
             Event::StillFollows { link, after } => return self.on_still_follows(now, link, after),
             Event::Followed { server, at } => return self.on_followed(now, server, at),
-            Event::LinkUnread { link } => return self.on_link_unread(now, link),
+            Event::LinkUnread { link, is_unread } => {
+                return self.on_link_unread(now, link, is_unread);
+            }
             Event::LeaderResponded => return self.on_leader_responded(now),
             Event::LeaderLost => return self.end_role(now, LinkEnd::Unheard, out),
             Event::Participate(participation) => return self.participate(now, participation, out),

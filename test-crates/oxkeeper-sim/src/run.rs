@@ -179,7 +179,9 @@ impl World {
         // The margin covers clock drift and reporting by learners. A new leader resets every
         // timeout.
         let mut since = self.now;
-        for _ in 0..CONVERGENCE_WAITS_MAX + self.epochs_filled_by_expiries() {
+        let mut waits = 0;
+        let mut extra_waits = self.epochs_filled_by_expiries();
+        while waits < CONVERGENCE_WAITS_MAX {
             // A client sends no pings while it pauses before a dial, and that pause can exceed a
             // short session timeout.
             let limit = self.now + RECONNECT_US_MAX;
@@ -191,6 +193,7 @@ impl World {
 
             let leaders = self.check.counts.leaders;
             let expired = self.check.counts.expired;
+            let expiries = self.check.counts.expiries;
             since = self.now;
             let us = (expiry * 12 / 10 + 3_000) * 1000;
             if !self.run_until(since + us) {
@@ -206,6 +209,12 @@ impl World {
                     );
                 }
                 break;
+            }
+
+            if extra_waits > 0 && self.check.counts.expiries > expiries {
+                extra_waits -= 1;
+            } else {
+                waits += 1;
             }
         }
 

@@ -81,6 +81,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "lost-list-counts",
             "new-voter-not-counted",
             "outdated-list-returns",
+            "overdue-learner-counts",
             "silent-leader-followed",
             "slow-diff-repeats",
             "snapshot-preference-stays",

@@ -136,4 +136,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "matches!(self.state, State::Syncing(Sending::Snapshot | Sending::SnapshotSent))",
         )],
     },
+    Mutant {
+        name: "overdue-learner-counts",
+        what: "a leader that is cut off stays while a learner has extra time to catch up",
+        like: "",
+        edits: &[("zab/src/leader/liveness.rs", "!learner.has_leases", "false")],
+    },
 ];

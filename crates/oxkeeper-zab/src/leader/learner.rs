@@ -21,13 +21,24 @@ pub(super) struct Learner {
     /// The learner still followed this leader at this time. It counts from a packet of ours,
     /// because the learner's can be delayed for any time. `None` until ACKEPOCH.
     pub followed_at: Option<Millis>,
-    /// When this leader last stopped or resumed reading the link.
-    pub unread_at: Option<Millis>,
+    pub unread: Option<Unread>,
+    /// It has been catching up for longer than `initLimit`, and has no leases to show that it is
+    /// alive. It keeps its link, but not an established leader in office.
+    pub is_overdue: bool,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding
     /// proposals before NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on
     /// ([`Learner::acked_as_voter`]).
     pub acked: Zxid,
     pub state: State,
+}
+
+/// Input that this leader has left waiting.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unread {
+    /// What the learner has sent before this time has been read.
+    pub since: Millis,
+    /// When this leader last held up the link.
+    pub until: Millis,
 }
 
 #[derive(Clone, Debug)]
@@ -87,7 +98,8 @@ impl Learner {
             has_leases: false,
             offered_at: now,
             followed_at: None,
-            unread_at: None,
+            unread: None,
+            is_overdue: false,
             acked: Zxid::ZERO,
             state: State::Introduced,
         }
@@ -124,8 +136,8 @@ impl Learner {
     }
 
     /// The latest time at which it is known to have followed. A voter without leases counts as in
-    /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and throughout its
-    /// synchronisation, in which it sends nothing.
+    /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and for `initLimit` of
+    /// its synchronisation, in which it sends nothing.
     pub(crate) fn evidence(&self, now: Millis) -> Option<Millis> {
         let followed_at = self.followed_at.filter(|_| !self.observer)?;
 
@@ -134,12 +146,23 @@ impl Learner {
         } else if self.is_synced() {
             Some(self.heard)
         } else {
-            Some(now)
+            (!self.is_overdue).then_some(now)
+        }
+    }
+
+    /// The learner has responded to a PING that was sent at this time.
+    pub(crate) fn on_timed_ping(&mut self, sent: Millis) {
+        self.followed_at = self.followed_at.max(Some(sent));
+
+        self.unread.take_if(|unread| sent >= unread.until);
+        if let Some(unread) = &mut self.unread {
+            unread.since = unread.since.max(sent);
         }
     }
 
     pub(crate) fn enter(&mut self, state: State, now: Millis) {
         self.heard = now;
+        self.is_overdue = false;
         self.state = state;
     }
 

@@ -11,6 +11,7 @@
 use oxkeeper_types::{Millis, ServerId};
 
 use super::Leader;
+use super::learner::Unread;
 use crate::core::Core;
 use crate::input::LinkId;
 
@@ -20,9 +21,10 @@ impl Leader {
         self.is_established().then_some(self.led_at)
     }
 
-    pub(crate) fn on_link_unread(&mut self, now: Millis, link: LinkId) {
+    pub(crate) fn on_link_unread(&mut self, now: Millis, link: LinkId, is_unread: bool) {
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.unread_at = Some(now);
+            let since = learner.unread.map_or(now, |unread| unread.since);
+            learner.unread = is_unread.then_some(Unread { since, until: now });
         }
     }
 
@@ -30,9 +32,8 @@ impl Leader {
     pub(crate) fn unread_since(&self, is_member: impl Fn(ServerId) -> bool) -> Option<Millis> {
         self.learners
             .values()
-            .filter(|learner| learner.is_synced() && !learner.has_leases && is_member(learner.id))
-            .filter(|learner| learner.followed_at < learner.unread_at)
-            .filter_map(|learner| learner.followed_at)
+            .filter(|learner| learner.is_synced() && is_member(learner.id))
+            .filter_map(|learner| Some(learner.unread?.since))
             .min()
     }
 

@@ -58,7 +58,8 @@ impl Leader {
         // The quorum is checked after each loss, and otherwise once per tick.
         self.is_half_tick = !self.is_half_tick;
         let has_closed_links = self.close_late_links(core, now, out);
-        if has_closed_links || !self.is_half_tick {
+        let has_overdue = self.mark_overdue(core, now);
+        if has_closed_links || has_overdue || !self.is_half_tick {
             match self.after_loss(core, now, out) {
                 RoleOutcome::Stay => {}
                 verdict => return verdict,
@@ -99,6 +100,15 @@ impl Leader {
         }
 
         !late.is_empty()
+    }
+
+    /// Returns whether any learner is overdue.
+    fn mark_overdue(&mut self, core: &Core, now: Millis) -> bool {
+        for learner in self.learners.values_mut() {
+            learner.is_overdue =
+                !learner.has_leases && learner.is_late(now, core.init_time(), core.sync_time());
+        }
+        self.learners.values().any(|learner| learner.is_overdue)
     }
 
     pub(crate) fn next_deadline(&self, core: &Core) -> Millis {
@@ -177,19 +187,15 @@ impl Leader {
     /// Whether `server` is this one, or is connected as a learner that counts in the current phase.
     fn has_joined(&self, core: &Core, server: ServerId) -> bool {
         // In broadcast observers acknowledge nothing, even if a proposed membership promotes them.
-        let counts = |observer: bool| {
+        let counts = |learner: &Learner| {
             if self.is_established() {
-                !observer
+                !learner.observer && !learner.is_overdue
             } else {
-                counts_for_epoch(core, server, observer)
+                counts_for_epoch(core, server, learner.observer)
             }
         };
 
-        server == core.me()
-            || self
-                .learners
-                .values()
-                .any(|l| l.id == server && counts(l.observer))
+        server == core.me() || self.learners.values().any(|l| l.id == server && counts(l))
     }
 
     /// Handles a voter's election notification.

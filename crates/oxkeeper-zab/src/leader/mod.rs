@@ -412,7 +412,7 @@ impl Leader {
                 // The response may have been delayed, so it is evidence only for the time at which
                 // our PING was sent.
                 if let Some(sent) = progress.on_ping()? {
-                    learner.followed_at = learner.followed_at.max(Some(sent));
+                    learner.on_timed_ping(sent);
                     self.update_led_at(core, now);
                 }
                 self.check_confirmation(core, out);

@@ -33,9 +33,9 @@ impl Zab {
             .then(|| leader.find_led_at(&self.core, now, presumed))
     }
 
-    /// A member without leases reports its active sessions only in its responses to PINGs. If this
-    /// leader has left such responses unread, it knows nothing of those sessions since the returned
-    /// time. Not API.
+    /// The active sessions of a ZooKeeper member arrive only in responses to PINGs, its own or its
+    /// observer master's. If this leader has left any unread, it knows of those sessions only until
+    /// the returned time. Not API.
     #[doc(hidden)]
     pub fn unread_since(&self) -> Option<Millis> {
         let Role::Leading(leader) = &self.role else {
@@ -52,9 +52,9 @@ impl Zab {
         self.core.suspicion_limit = limit;
     }
 
-    pub(super) fn on_link_unread(&mut self, now: Millis, link: LinkId) {
+    pub(super) fn on_link_unread(&mut self, now: Millis, link: LinkId, is_unread: bool) {
         if let Role::Leading(leader) = &mut self.role {
-            leader.on_link_unread(now, link);
+            leader.on_link_unread(now, link, is_unread);
         }
     }
 

@@ -100,7 +100,7 @@ impl Grantor {
     /// 11 s. The first follower to return may complete a quorum, while another has yet to report
     /// five seconds of activity. So the horizon moves again only at 16 s.
     ///
-    /// Nor does it pass the reports of a ZooKeeper member that this leader has left unread.
+    /// Nor does it pass the reports that this leader has left unread.
     fn advance_expiry_horizon(
         &mut self,
         now: Millis,

@@ -80,14 +80,14 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    /// Counts a packet from the leader. A slow DIFF of a ZooKeeper leader is kept, because that leader
-    /// sends no snapshot on request if its quorum needs this server.
+    /// Counts a packet from the leader. A slow DIFF is kept unless this server `may_ask` for a
+    /// snapshot.
     #[inline]
     pub(crate) fn admit(
         &mut self,
         packet: &Packet,
         memory: &MemoryState,
-        is_oxkeeper: bool,
+        may_ask: impl FnOnce() -> bool,
     ) -> Result<(), SnapshotNeed> {
         match (packet, &mut self.txns) {
             (Packet::Diff { zxid } | Packet::Trunc { zxid } | Packet::Snap { zxid }, _) => {
@@ -98,7 +98,7 @@ impl CatchUp {
                     tree_bytes: memory.used(),
                     earlier_bytes: memory.ledger.balance(Account::History)
                         + memory.ledger.balance(Account::Writes),
-                    diff: matches!(packet, Packet::Diff { .. }).then(|| Diff {
+                    diff: (matches!(packet, Packet::Diff { .. }) && may_ask()).then(|| Diff {
                         began: Instant::now(),
                         last: *zxid,
                         txns: 0,
@@ -112,8 +112,7 @@ impl CatchUp {
                 if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes, self.earlier_bytes) {
                     return Err(SnapshotNeed::OutOfMemory);
                 }
-                if is_oxkeeper
-                    && let Some(diff) = &mut self.diff
+                if let Some(diff) = &mut self.diff
                     && diff.is_wasteful(*zxid, txn, self.tree_bytes, Instant::now())
                 {
                     return Err(SnapshotNeed::SlowDiff);

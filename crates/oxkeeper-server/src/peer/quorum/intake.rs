@@ -23,7 +23,6 @@ use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::{Guest, LoadMeter};
-use crate::shared::memory::MemoryState;
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
@@ -104,7 +103,7 @@ impl Intake {
 
         loop {
             meter.sample().into_iter().for_each(&on_load);
-            self.wait_for_the_disk();
+            let piled_up = self.wait_for_the_disk();
 
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
             if !is_sole_reader
@@ -117,6 +116,11 @@ impl Intake {
             }
 
             let taken = self.take(&mut lock(&self.decoder), is_sole_reader);
+            // Behind a larger pile, the learner's own queue may hold more.
+            let is_all = |bytes: &usize| (1..=BUFFER_BYTES_MIN.min(*bytes)).contains(&piled_up);
+            if taken.as_ref().is_ok_and(is_all) {
+                self.report_unread(false);
+            }
             self.shared.core.help();
             if let Err(reason) = taken {
                 return reason.to_string();
@@ -147,36 +151,44 @@ impl Intake {
 
     /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait
     /// the peer appears silent, but by then the local disk counts as stalled too.
-    fn wait_for_the_disk(&self) {
+    ///
+    /// Returns how much input has piled up in the socket, or 0 if it has not waited.
+    fn wait_for_the_disk(&self) -> usize {
         if !self.is_disk_behind() {
-            return;
+            return 0;
         }
 
-        self.report_unread();
+        self.report_unread(true);
         while self.link.is_open()
             && self.shared.core.supervisor.sleep(DISK_PAUSE)
             && self.is_disk_behind()
         {}
-        self.report_unread();
+
+        let piled_up = self.link.socket.arrived();
+        self.report_unread(piled_up > 0);
+        piled_up
     }
 
     /// A learner's sessions must not expire because its reports wait in the socket.
-    fn report_unread(&self) {
+    fn report_unread(&self, is_unread: bool) {
         if self.link.side == Side::Leader {
             let link = self.link.id;
-            self.shared
-                .core
-                .enqueue(to_core(ZabEvent::LinkUnread { link }));
+            let event = ZabEvent::LinkUnread { link, is_unread };
+            self.shared.core.enqueue(to_core(event));
         }
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
-    /// only if that has no effect.
+    /// only if that has no effect. It stops with ZooKeeper learners first, which ignore the pause.
     fn is_disk_behind(&self) -> bool {
         let backlog = &self.shared.server.history.backlog;
         let for_snapshots = self.shared.core.memory.snapshot_pause.get();
         match self.link.side {
-            Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
+            Side::Leader => {
+                for_snapshots == WritePause::All
+                    || backlog.is_overrun()
+                        && (backlog.is_far_overrun() || self.link.ignores_pauses())
+            }
             // What waits for the core goes to the disk next.
             Side::Learner(_) => {
                 backlog.room() <= self.shared.core.leader_txn_bytes()
@@ -474,7 +486,7 @@ impl FrameDecoder {
                     }
 
                     if link.side != Side::Leader {
-                        self.admit_from_leader(&mut packet, &shared.core.memory)?;
+                        self.admit_from_leader(&mut packet, shared)?;
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
@@ -551,9 +563,11 @@ impl FrameDecoder {
     fn admit_from_leader(
         &mut self,
         packet: &mut Packet,
-        memory: &MemoryState,
+        shared: &PeerShared,
     ) -> Result<(), EndReason> {
-        if let Err(need) = self.held.admit(packet, memory, self.is_oxkeeper) {
+        let memory = &shared.core.memory;
+        let may_ask = || self.is_oxkeeper && shared.snapshot_request_bytes().is_some();
+        if let Err(need) = self.held.admit(packet, memory, may_ask) {
             return Err(self.request_snapshot(need));
         }
         if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {

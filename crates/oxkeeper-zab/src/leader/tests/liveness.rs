@@ -14,23 +14,53 @@ fn synced_learners_are_pinged_twice_per_tick() {
     assert!(l.pong(2)[0].contains("no unsolicited PING"));
 }
 
+fn report_unread(l: &mut Bench, is_unread: bool) -> Option<Millis> {
+    let link = LinkId(2);
+    l.step(Event::LinkUnread { link, is_unread });
+    l.zab.unread_since()
+}
+
 #[test]
-fn a_paused_link_is_unread_until_a_later_ping_has_its_response() {
+fn a_link_that_was_held_up_is_unread_until_a_later_ping_has_its_response() {
     let mut l = Bench::established(3);
-    l.pass(1000);
-    l.pong(2);
+    let start = report_unread(&mut l, true).unwrap();
     l.pass(1000);
     l.pass(500);
-    assert_eq!(l.zab.unread_since(), None, "a late response is no pause");
+    assert_eq!(report_unread(&mut l, true), Some(start));
 
-    l.step(Event::LinkUnread { link: LinkId(2) });
-    let first = l.zab.unread_since().unwrap();
     l.pong(2);
-    assert!(l.zab.unread_since() > Some(first));
+    assert_eq!(l.zab.unread_since(), Some(start + Millis(1000)));
 
-    l.pass(1000);
+    l.pass(500);
     l.pong(2);
     assert_eq!(l.zab.unread_since(), None);
+}
+
+#[test]
+fn a_learner_that_lags_is_unread_only_while_its_link_is_held_up() {
+    let mut l = Bench::established(3);
+    let first = report_unread(&mut l, true).unwrap();
+    assert_eq!(report_unread(&mut l, false), None);
+
+    l.pass(3000);
+    assert_eq!(report_unread(&mut l, true), Some(first + Millis(3000)));
+}
+
+#[test]
+fn extra_time_to_catch_up_keeps_no_leader_in_office() {
+    let mut l = Bench::established(3);
+    l.join(3, 3, 1);
+    l.ack_epoch(3, Some(1), z(1, 2));
+    for _ in 0..20 {
+        l.pass(1000);
+        l.pong(2);
+    }
+
+    l.join(4, 3, 1);
+    l.ack_epoch(4, Some(1), z(1, 2));
+    l.closed(2);
+    let seconds = (1..100).find(|_| l.pass(1000).contains(&"looking".to_string()));
+    assert_eq!(seconds, Some(20));
 }
 
 #[test]
