@@ -161,7 +161,7 @@ pub enum Event {
         after: Millis,
     },
     /// Whether this leader has left a learner's input waiting. The response to a later PING also
-    /// ends that. See [`crate::Zab::unread_since`]. Not API.
+    /// ends that, and so does `syncLimit`. See [`crate::Zab::unread_since`]. Not API.
     #[doc(hidden)]
     LinkUnread {
         link: LinkId,

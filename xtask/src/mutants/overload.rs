@@ -140,6 +140,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "overdue-learner-counts",
         what: "a leader that is cut off stays while a learner has extra time to catch up",
         like: "",
-        edits: &[("zab/src/leader/liveness.rs", "!learner.has_leases", "false")],
+        edits: &[(
+            "zab/src/leader/learner.rs",
+            "«!self.has_leases» && (",
+            "false",
+        )],
     },
 ];

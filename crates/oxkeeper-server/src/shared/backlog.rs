@@ -92,10 +92,6 @@ impl Backlog {
         self.bytes.load(Relaxed) >= self.overrun_bytes()
     }
 
-    pub(crate) fn is_far_overrun(&self) -> bool {
-        self.bytes() >= self.overrun_bytes() + self.max()
-    }
-
     pub(crate) fn overrun_bytes(&self) -> usize {
         2 * self.max()
     }

@@ -22,7 +22,7 @@ pub(super) struct Learner {
     /// because the learner's can be delayed for any time. `None` until ACKEPOCH.
     pub followed_at: Option<Millis>,
     pub unread: Option<Unread>,
-    /// It has been catching up for longer than `initLimit`, and has no leases to show that it is
+    /// It has been catching up for longer than ZooKeeper allows, and has no leases to show that it is
     /// alive. It keeps its link, but not an established leader in office.
     pub is_overdue: bool,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding
@@ -136,8 +136,8 @@ impl Learner {
     }
 
     /// The latest time at which it is known to have followed. A voter without leases counts as in
-    /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and for `initLimit` of
-    /// its synchronisation, in which it sends nothing.
+    /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and during its
+    /// synchronisation, in which it sends nothing, until it is overdue.
     pub(crate) fn evidence(&self, now: Millis) -> Option<Millis> {
         let followed_at = self.followed_at.filter(|_| !self.observer)?;
 
@@ -162,8 +162,18 @@ impl Learner {
 
     pub(crate) fn enter(&mut self, state: State, now: Millis) {
         self.heard = now;
-        self.is_overdue = false;
         self.state = state;
+        self.is_overdue &= !self.is_synced();
+    }
+
+    /// Applies the timeouts that do not close the link.
+    pub(crate) fn review(&mut self, now: Millis, init: Millis, sync: Millis) {
+        // ZooKeeper's limit for a whole synchronisation (`LearnerHandler.synced`).
+        let takes_too_long = !self.is_synced() && now >= self.offered_at + init + sync;
+        self.is_overdue = !self.has_leases && (takes_too_long || self.is_late(now, init, sync));
+
+        // The PING that would end it can wait for long behind a lagging learner's backlog.
+        self.unread.take_if(|unread| now >= unread.until + sync);
     }
 
     /// Whether the learner has timed out: `init` in the handshake, `sync` in broadcast. It cannot

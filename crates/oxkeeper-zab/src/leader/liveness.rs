@@ -58,7 +58,7 @@ impl Leader {
         // The quorum is checked after each loss, and otherwise once per tick.
         self.is_half_tick = !self.is_half_tick;
         let has_closed_links = self.close_late_links(core, now, out);
-        let has_overdue = self.mark_overdue(core, now);
+        let has_overdue = self.review_learners(core, now);
         if has_closed_links || has_overdue || !self.is_half_tick {
             match self.after_loss(core, now, out) {
                 RoleOutcome::Stay => {}
@@ -103,10 +103,9 @@ impl Leader {
     }
 
     /// Returns whether any learner is overdue.
-    fn mark_overdue(&mut self, core: &Core, now: Millis) -> bool {
+    fn review_learners(&mut self, core: &Core, now: Millis) -> bool {
         for learner in self.learners.values_mut() {
-            learner.is_overdue =
-                !learner.has_leases && learner.is_late(now, core.init_time(), core.sync_time());
+            learner.review(now, core.init_time(), core.sync_time());
         }
         self.learners.values().any(|learner| learner.is_overdue)
     }

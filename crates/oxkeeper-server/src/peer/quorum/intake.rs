@@ -101,9 +101,13 @@ impl Intake {
             return error.to_string();
         }
 
+        let mut has_small_pile = false;
         loop {
             meter.sample().into_iter().for_each(&on_load);
-            let piled_up = self.wait_for_the_disk();
+            if let Some(piled_up) = self.wait_for_the_disk() {
+                // Behind a larger one, the learner's own queue may hold more.
+                has_small_pile = (1..=BUFFER_BYTES_MIN).contains(&piled_up);
+            }
 
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
             if !is_sole_reader
@@ -116,9 +120,8 @@ impl Intake {
             }
 
             let taken = self.take(&mut lock(&self.decoder), is_sole_reader);
-            // Behind a larger pile, the learner's own queue may hold more.
-            let is_all = |bytes: &usize| (1..=BUFFER_BYTES_MIN.min(*bytes)).contains(&piled_up);
-            if taken.as_ref().is_ok_and(is_all) {
+            if has_small_pile && self.link.socket.arrived() == 0 {
+                has_small_pile = false;
                 self.report_unread(false);
             }
             self.shared.core.help();
@@ -152,10 +155,10 @@ impl Intake {
     /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait
     /// the peer appears silent, but by then the local disk counts as stalled too.
     ///
-    /// Returns how much input has piled up in the socket, or 0 if it has not waited.
-    fn wait_for_the_disk(&self) -> usize {
+    /// If it has waited, returns how much input has piled up in the socket.
+    fn wait_for_the_disk(&self) -> Option<usize> {
         if !self.is_disk_behind() {
-            return 0;
+            return None;
         }
 
         self.report_unread(true);
@@ -166,7 +169,7 @@ impl Intake {
 
         let piled_up = self.link.socket.arrived();
         self.report_unread(piled_up > 0);
-        piled_up
+        Some(piled_up)
     }
 
     /// A learner's sessions must not expire because its reports wait in the socket.
@@ -179,16 +182,12 @@ impl Intake {
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
-    /// only if that has no effect. It stops with ZooKeeper learners first, which ignore the pause.
+    /// only if that has no effect.
     fn is_disk_behind(&self) -> bool {
         let backlog = &self.shared.server.history.backlog;
         let for_snapshots = self.shared.core.memory.snapshot_pause.get();
         match self.link.side {
-            Side::Leader => {
-                for_snapshots == WritePause::All
-                    || backlog.is_overrun()
-                        && (backlog.is_far_overrun() || self.link.ignores_pauses())
-            }
+            Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
             // What waits for the core goes to the disk next.
             Side::Learner(_) => {
                 backlog.room() <= self.shared.core.leader_txn_bytes()

@@ -47,6 +47,35 @@ fn a_learner_that_lags_is_unread_only_while_its_link_is_held_up() {
 }
 
 #[test]
+fn a_link_is_unread_for_at_most_sync_limit_after_it_was_held_up() {
+    let mut l = Bench::established(3);
+    report_unread(&mut l, true);
+
+    let seconds = (1..100).find(|_| {
+        l.pass(1000);
+        l.ack(2, z(2, 0));
+        l.zab.unread_since().is_none()
+    });
+    assert_eq!(seconds, Some(10));
+    assert!(l.zab.report().is_established_leader());
+}
+
+#[test]
+fn an_endless_snapshot_keeps_no_leader_in_office() {
+    let mut l = Bench::established(3);
+    l.join(3, 3, 1);
+    l.ack_epoch(3, Some(1), Zxid::ZERO);
+    l.step(Event::ImageFrozen {
+        link: LinkId(3),
+        zxid: z(1, 3),
+    });
+    l.closed(2);
+
+    let seconds = (1..100).find(|_| l.pass(1000).contains(&"looking".to_string()));
+    assert_eq!(seconds, Some(30));
+}
+
+#[test]
 fn extra_time_to_catch_up_keeps_no_leader_in_office() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
