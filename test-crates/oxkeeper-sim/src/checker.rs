@@ -168,6 +168,7 @@ impl World {
                     Control::Serve { mode } => {
                         let previous = std::mem::replace(&mut running.mode, mode);
                         if mode == Mode::Looking {
+                            running.role_left_at = *now;
                             check.on_role_left(h, previous);
                         }
                         check.on_serve(h, mode);

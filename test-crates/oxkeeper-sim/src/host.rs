@@ -184,6 +184,8 @@ pub struct Running {
     pub server: Option<Server>,
     pub outcome: Outcome,
     pub mode: Mode,
+    /// When it last lost a role, in simulated microseconds.
+    pub(crate) role_left_at: u64,
     pub shadow: Shadow,
     pub durable: DurableNow,
     /// The tree's last zxid and digest.
@@ -214,6 +216,7 @@ impl Default for Running {
             disk_requests: 0,
             outcome: Outcome::default(),
             mode: Mode::Looking,
+            role_left_at: 0,
             shadow: Shadow::default(),
             durable: DurableNow {
                 log: Zxid::ZERO,

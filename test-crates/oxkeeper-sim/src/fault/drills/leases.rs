@@ -66,6 +66,10 @@ impl World {
     /// Exempts a client whose ping is overdue by more than half the grace period. After a whole
     /// one, the leader may assume that the client is dead, so its next request must wait for a
     /// report. The other half allows for that request's time on the network.
+    ///
+    /// Also exempts the isolated server's clients that have been idle since its last election, which
+    /// ends their leases. ZooKeeper has disconnected them at that election, and their next ping is
+    /// due within a third of their timeout.
     pub(super) fn drill_outage(&mut self, r: &mut Rng) {
         let Some((_, (_, server))) = self.clients_of_followers().first().copied() else {
             return;
@@ -76,10 +80,12 @@ impl World {
         let idle_us_max =
             self.options.session_timeout_ms * 1000 / 3 + self.check.grace().0 as u64 * 500;
         let mut clients = self.connected_clients();
-        clients.retain(|(c, _)| {
-            self.clients[*c]
-                .contact
-                .has_requested_since(self.now.saturating_sub(idle_us_max))
+        let running = self.hosts[server].running.as_ref();
+        let role_left_at = running.map_or(0, |running| running.role_left_at);
+        clients.retain(|(c, (_, at))| {
+            let contact = &self.clients[*c].contact;
+            contact.has_requested_since(self.now.saturating_sub(idle_us_max))
+                && (*at != server || contact.has_requested_since(role_left_at))
         });
 
         self.expect_undisturbed("clients through an outage", clients, |world| {
