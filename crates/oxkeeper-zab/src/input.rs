@@ -118,6 +118,11 @@ pub enum Event {
         link: LinkId,
         zxid: Zxid,
     },
+    /// The link has taken more of the snapshot, so its learner is alive. Not API.
+    #[doc(hidden)]
+    ImageProgress {
+        link: LinkId,
+    },
     /// The snapshot was sent completely, which starts the learner's timeout.
     ImageSent {
         link: LinkId,
@@ -161,7 +166,7 @@ pub enum Event {
         after: Millis,
     },
     /// Whether this leader has left a learner's input waiting. The response to a later PING also
-    /// ends that, and so does `syncLimit`. See [`crate::Zab::unread_since`]. Not API.
+    /// ends that, and so do ten seconds without this event. See [`crate::Zab::unread_since`]. Not API.
     #[doc(hidden)]
     LinkUnread {
         link: LinkId,

@@ -159,6 +159,11 @@ impl Zab {
                 (_, Some(master)) => master.on_image_frozen(&self.core, now, link, zxid, out),
                 _ => {}
             },
+            Event::ImageProgress { link } => {
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.on_image_progress(now, link);
+                }
+            }
             Event::ImageSent { link } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => leader.on_image_sent(now, link),
                 (_, Some(master)) => master.on_image_sent(now, link),

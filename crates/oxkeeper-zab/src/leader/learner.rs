@@ -6,6 +6,9 @@ use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use crate::misbehaved::Misbehaved;
 
+/// How long a link counts as unread after this leader has last held it up.
+const UNREAD_MAX: Millis = Millis(10_000);
+
 #[derive(Clone, Debug)]
 pub(super) struct Learner {
     pub id: ServerId,
@@ -168,12 +171,15 @@ impl Learner {
 
     /// Applies the timeouts that do not close the link.
     pub(crate) fn review(&mut self, now: Millis, init: Millis, sync: Millis) {
-        // ZooKeeper's limit for a whole synchronisation (`LearnerHandler.synced`).
-        let takes_too_long = !self.is_synced() && now >= self.offered_at + init + sync;
+        // ZooKeeper's limit for a whole synchronisation (`LearnerHandler.synced`). A snapshot that
+        // is still moving may exceed it.
+        let takes_too_long =
+            !self.is_synced() && now >= self.offered_at + init + sync && now >= self.heard + sync;
         self.is_overdue = !self.has_leases && (takes_too_long || self.is_late(now, init, sync));
 
         // The PING that would end it can wait for long behind a lagging learner's backlog.
-        self.unread.take_if(|unread| now >= unread.until + sync);
+        self.unread
+            .take_if(|unread| now >= unread.until + UNREAD_MAX);
     }
 
     /// Whether the learner has timed out: `init` in the handshake, `sync` in broadcast. It cannot

@@ -102,6 +102,12 @@ impl Leader {
         !late.is_empty()
     }
 
+    pub(crate) fn on_image_progress(&mut self, now: Millis, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.heard = now;
+        }
+    }
+
     /// Returns whether any learner is overdue.
     fn review_learners(&mut self, core: &Core, now: Millis) -> bool {
         for learner in self.learners.values_mut() {

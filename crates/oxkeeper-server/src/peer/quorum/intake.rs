@@ -51,6 +51,9 @@ const HOSTED_INTERVAL: Duration = Duration::from_secs(60);
 /// The polling interval while the disk's backlog is full.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
 
+/// How often a link's threads remind the core of a state that lasts.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The offset of a packet's data length, after the type and the zxid.
 const LENGTH_AT: usize = 12;
 
@@ -162,10 +165,16 @@ impl Intake {
         }
 
         self.report_unread(true);
+        let mut reported_at = Instant::now();
         while self.link.is_open()
             && self.shared.core.supervisor.sleep(DISK_PAUSE)
             && self.is_disk_behind()
-        {}
+        {
+            if reported_at.elapsed() >= REPORT_INTERVAL {
+                reported_at = Instant::now();
+                self.report_unread(true);
+            }
+        }
 
         let piled_up = self.link.socket.arrived();
         self.report_unread(piled_up > 0);

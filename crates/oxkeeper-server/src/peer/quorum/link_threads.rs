@@ -3,7 +3,7 @@
 //! The writer thread sends snapshots, and whatever the socket did not accept from the core at once.
 //! The reader thread runs [`super::intake`].
 
-use super::intake::Intake;
+use super::intake::{Intake, REPORT_INTERVAL};
 use super::link::{PeerLink, Side};
 use super::link_queue::Item;
 use super::message_tracker::MessageTracker;
@@ -17,7 +17,7 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::thread::sleep;
-use oxkeeper_machine::time::Duration;
+use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::internal::LagNotice;
 use oxkeeper_proto::quorum::SNAP_SIGNATURE;
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -225,10 +225,17 @@ fn write_image(
 
     let mut source = ImageSource::open(shared, link.id, image, generation)?;
     let mut sent = 0;
+    let mut reported_at = Instant::now();
     let mut chunk = Vec::new();
     while source.next_chunk(&mut chunk)? {
         write_paced(link, &chunk, timeout, |_, _| {}, || source.spool_if_short())?;
         sent += chunk.len();
+
+        if reported_at.elapsed() >= REPORT_INTERVAL {
+            reported_at = Instant::now();
+            let event = Event::ImageProgress { link: link.id };
+            shared.core.enqueue(to_core(event));
+        }
     }
 
     let mut signature = (SNAP_SIGNATURE.len() as u32).to_be_bytes().to_vec();

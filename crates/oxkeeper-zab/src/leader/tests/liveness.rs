@@ -47,7 +47,7 @@ fn a_learner_that_lags_is_unread_only_while_its_link_is_held_up() {
 }
 
 #[test]
-fn a_link_is_unread_for_at_most_sync_limit_after_it_was_held_up() {
+fn a_link_is_unread_for_at_most_ten_seconds_after_it_was_held_up() {
     let mut l = Bench::established(3);
     report_unread(&mut l, true);
 
@@ -61,18 +61,25 @@ fn a_link_is_unread_for_at_most_sync_limit_after_it_was_held_up() {
 }
 
 #[test]
-fn an_endless_snapshot_keeps_no_leader_in_office() {
-    let mut l = Bench::established(3);
-    l.join(3, 3, 1);
-    l.ack_epoch(3, Some(1), Zxid::ZERO);
-    l.step(Event::ImageFrozen {
-        link: LinkId(3),
-        zxid: z(1, 3),
-    });
-    l.closed(2);
+fn a_long_snapshot_keeps_a_leader_in_office_only_while_it_moves() {
+    for (moves_for, steps_down_after) in [(0, 30), (50, 60)] {
+        let link = LinkId(3);
+        let zxid = z(1, 3);
+        let mut l = Bench::established(3);
+        l.join(3, 3, 1);
+        l.ack_epoch(3, Some(1), Zxid::ZERO);
+        l.step(Event::ImageFrozen { link, zxid });
+        l.closed(2);
 
-    let seconds = (1..100).find(|_| l.pass(1000).contains(&"looking".to_string()));
-    assert_eq!(seconds, Some(30));
+        let seconds = (1..100).find(|second| {
+            let lines = l.pass(1000);
+            if *second <= moves_for {
+                l.step(Event::ImageProgress { link });
+            }
+            lines.contains(&"looking".to_string())
+        });
+        assert_eq!(seconds, Some(steps_down_after));
+    }
 }
 
 #[test]
