@@ -87,9 +87,23 @@ impl Zab {
             self.core.prefers_snapshot = false;
         }
 
+        self.adjust_wait_for_up_to_date(now);
         self.record_outcome(now);
         self.role = Role::Looking(Looking::new(now, now + self.election_pause()));
         out.push(Output::Role(RoleChange::Looking));
+    }
+
+    /// A leader's extra time for a slow learner is useless if the rest of its quorum leaves meanwhile.
+    fn adjust_wait_for_up_to_date(&mut self, now: Millis) {
+        let me = self.core.me();
+        match &self.role {
+            Role::Following(follower) if follower.has_missed_up_to_date(&self.core, now) => {
+                self.core.catch_up_limits.double(me)
+            }
+            Role::Following(follower) if follower.serves() => self.core.catch_up_limits.reset(me),
+            Role::Leading(leader) if leader.is_established() => self.core.catch_up_limits.reset(me),
+            _ => {}
+        }
     }
 
     /// Records how far the ending role got. A candidate has failed only if it never proposed an
