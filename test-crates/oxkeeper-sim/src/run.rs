@@ -161,8 +161,13 @@ impl World {
         let has_converged = self.wait_until_caught_up()
             && (self.options.always_operates || self.run_drills())
             && self.wait_until_caught_up();
-        if has_converged {
-            self.expect_ledgers_at_rest();
+        if !has_converged {
+            return;
+        }
+
+        // The leader can commit a transaction of its own while the ledgers come to rest.
+        self.expect_ledgers_at_rest();
+        if self.wait_until_caught_up() {
             self.check_final_state();
         }
     }
