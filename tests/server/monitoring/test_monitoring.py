@@ -190,7 +190,8 @@ def test_member_beyond_sync_limit(e):
         session.pipeline([wire.set_data(path, bytes(200_000))] * 10)
         session.close()
 
-    restart_with("syncLimit=8")
+    # A new log file takes four delayed calls. They must fit into syncLimit, or the disk counts as hung.
+    restart_with("syncLimit=16")
     with faulty_disk(e.follower, "delay_enter=1s"):
         e.expect(write, MemberLagging=[e.follower], SlowDisk=[e.follower], FollowerLagging=[e.leader])
         [peak] = e.prometheus.query(f'max_over_time(oxkeeper_lagging{{instance="{e.follower.instance}"}}[1h])')
