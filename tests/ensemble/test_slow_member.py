@@ -30,8 +30,8 @@ def cluster(scope):
     return Cluster(scope)
 
 
-def start(cluster, **options):
-    servers = cluster.configure("ooo", *SETTINGS, own_hosts=True, memory_limit_mib=LIMIT_MIB, **options).start()
+def start(cluster, *settings, **options):
+    servers = cluster.configure("ooo", *SETTINGS, *settings, own_hosts=True, memory_limit_mib=LIMIT_MIB, **options).start()
     writer = servers[2].client(timeout_ms=600_000)
     writer.create("/value")
     return servers, writer
@@ -83,8 +83,9 @@ def test_a_lagging_member_sends_its_clients_away_and_gets_one_snapshot(cluster, 
         equal(snapshots_sent(leader), before + 1)
 
 
-def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapshot(cluster):
-    (slow, _, leader), writer = start(cluster)
+@pytest.mark.parametrize("lags", [False, True], ids=["prompt", "lagging"])
+def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapshot(cluster, lags):
+    (slow, _, leader), writer = start(cluster, f"syncLimit={6 if lags else 600}")
     slow.stop()
     writer.pipeline([wire.create(f"/node-{n}", VALUE) for n in range(30)])
     write(writer, 20)
@@ -102,9 +103,16 @@ def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapsh
         assert "Mode:" not in status or last_zxid in status
         return "Mode:" in status
 
+    def has_warned():
+        return "more than syncLimit behind" in slow.log.read_text()
+
     slow.host.change_download_rate(2 * LINK_RATE)
+    if lags:
+        write_until(writer, "the warning", has_warned)
+        return
+
     wait("the member to serve", is_ready)
-    assert "more than syncLimit behind" not in slow.log.read_text()
+    assert not has_warned()
 
 
 def test_a_backlog_that_the_leader_still_has_in_memory_is_replaced_by_a_snapshot_too(cluster):

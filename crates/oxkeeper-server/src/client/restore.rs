@@ -53,7 +53,7 @@ impl ClientZxid {
     /// The clients whose zxid can be set back ignore that of a ping's response.
     #[inline]
     pub(super) fn on_request(&mut self, op: OpCode) {
-        if !matches!(op, OpCode::Ping | OpCode::SetWatches | OpCode::SetWatches2) {
+        if op != OpCode::Ping && !is_restore(op) {
             *self = ClientZxid::Advanced;
         }
     }

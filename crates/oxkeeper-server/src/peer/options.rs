@@ -46,7 +46,8 @@ pub struct PeerOptions {
     /// The maximum data length of a packet: `jute.maxbuffer` plus its extra size.
     pub packet_bytes_max: usize,
     /// `snapshotSizeFactor`: how much log a learner may be sent, as a fraction of the newest
-    /// snapshot or of the tree, whichever is larger. It applies only beyond `commitLogCount` transactions.
+    /// snapshot or of the tree, whichever is larger. It applies only beyond `commitLogCount`
+    /// transactions.
     pub history_factor: f64,
     /// `None`: no TLS between servers.
     pub tls: Option<PeerTls>,

@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use oxkeeper_machine::net::Waker;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_machine::time::Duration;
+use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange};
 use std::collections::BTreeMap;
@@ -33,6 +33,8 @@ pub struct PeerShared {
     links_made: AtomicU64,
     /// How far a learner may lag and still serve clients: `syncLimit`.
     pub(crate) lag_limit: Duration,
+    /// When this server began to lag after a snapshot, unless it has warned of that.
+    pub(super) snapshot_lag_since: Mutex<Option<Instant>>,
     /// The size of the snapshots that are being sent from temporary files.
     pub(super) spooled_bytes: AtomicU64,
     /// A link has had a message of flow control, or has ended.
@@ -103,6 +105,7 @@ impl PeerShared {
             tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
             lag_limit: Duration::MAX,
+            snapshot_lag_since: Mutex::default(),
             spooled_bytes: AtomicU64::new(0),
             has_flow_news: AtomicBool::new(false),
             observer_port: None,

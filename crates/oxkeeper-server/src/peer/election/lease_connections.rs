@@ -50,7 +50,7 @@ impl Peers {
         }
 
         if let Some(is_behind) = effects.is_behind.take() {
-            crate::peer::quorum::flow_control::publish_own_lag(&self.shared, is_behind);
+            crate::peer::quorum::own_lag::publish(&self.shared, is_behind);
         }
 
         if std::mem::take(&mut effects.redial_elections) {

@@ -1,4 +1,4 @@
-//! Slows writers before a queue exceeds its memory, and handles members that lag.
+//! Slows writers before a queue exceeds its memory, and handles learners that lag.
 //!
 //! A server applies the strictest pause that its disk, its snapshots or its leader asks for, and
 //! passes it on to its learners. A lagging learner receives it late, but the commits of its own
@@ -160,35 +160,6 @@ fn replace_backlog_with_snapshot(shared: &PeerShared, link: &PeerLink) {
         );
         link.shut_down();
     }
-}
-
-/// Publishes whether this server lags. While it does, the core closes its client connections, and
-/// its observers must find another master.
-pub(crate) fn publish_own_lag(shared: &PeerShared, is_lagging: bool) {
-    let member = &shared.server.history.member;
-    if member.is_lagging.swap(is_lagging, Relaxed) == is_lagging {
-        return;
-    }
-
-    // The `peers` thread opens or closes the port for observers.
-    shared.tell(|_| {});
-    if !is_lagging {
-        tracing::info!("this server no longer lags behind a leader");
-        return;
-    }
-
-    if member.has_only_snapshot.load(Relaxed) {
-        tracing::info!("this server admits clients once it has the writes after its snapshot");
-    } else {
-        tracing::warn!(
-            "this server is more than syncLimit behind the leader, so it closes its client \
-             connections until it has caught up. Check its disk, its CPU and the network"
-        );
-    }
-    lock(&shared.links)
-        .values()
-        .filter(|link| link.side == Side::Leader)
-        .for_each(|link| link.shut_down());
 }
 
 #[cfg(test)]

@@ -13,5 +13,6 @@ mod link_stats;
 pub mod link_threads;
 mod message_tracker;
 pub(super) mod observer_port;
+pub(super) mod own_lag;
 mod permits;
 mod uncommitted;
