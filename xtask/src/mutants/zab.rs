@@ -67,8 +67,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "BG015",
         edits: &[(
             "zab/src/zab/roles.rs",
-            "!self.core.disk.is_replacing() && !self.core.disk.is_silent()",
-            "!self.core.disk.is_silent()",
+            "!self.is_replacing_history() && !self.core.disk.is_silent()",
+            "!self.core.health.is_repairing() && !self.core.disk.is_silent()",
         )],
     },
     Mutant {

@@ -424,6 +424,22 @@ fn a_preference_for_a_snapshot_lapses_if_a_leader_does_not_respond() {
 }
 
 #[test]
+fn a_preference_for_a_snapshot_lapses_once_the_server_has_led() {
+    let mut f = Bench::discovered(1, 5);
+    f.step(Event::PreferSnapshot);
+    f.elect(1);
+    f.join(2, 2, 2);
+    f.disk();
+    f.ack_epoch(2, Some(1), z(1, 5));
+    f.disk();
+    f.ack(2, z(3, 0));
+    assert!(f.zab.report().is_established_leader());
+
+    f.closed(2);
+    assert_eq!(meet_next_leader(&mut f, 4), ["9 ACKEPOCH 3 1.5"]);
+}
+
+#[test]
 fn learner_needing_snapshot_refuses_diff_and_trunc() {
     for packet in [
         Packet::Diff { zxid: z(1, 5) },

@@ -52,8 +52,13 @@ impl Zab {
         }
     }
 
+    /// Whether the disk is replacing the history, or removing the degraded marker afterwards.
+    pub(super) fn is_replacing_history(&self) -> bool {
+        self.core.health.is_repairing() || self.core.disk.is_replacing()
+    }
+
     pub(super) fn prefer_snapshot(&mut self, now: Millis, out: &mut Vec<Output>) {
-        if self.core.health.is_repairing() || self.core.disk.is_replacing() {
+        if self.is_replacing_history() {
             return;
         }
 
@@ -68,7 +73,7 @@ impl Zab {
         abstain: bool,
         out: &mut Vec<Output>,
     ) -> bool {
-        if self.core.health.is_repairing() || self.core.disk.is_replacing() {
+        if self.is_replacing_history() {
             return false;
         }
 

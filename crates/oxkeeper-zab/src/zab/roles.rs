@@ -81,41 +81,51 @@ impl Zab {
         self.core.election.leave();
         self.core.expected_snapshot = None;
 
-        // A ZooKeeper leader does not count a learner that requests a snapshot. If its quorum needs
-        // this one, it never responds.
-        if matches!(&self.role, Role::Following(follower) if follower.awaits_plan()) {
-            self.core.prefers_snapshot = false;
-        }
-
-        self.adjust_wait_for_up_to_date(now);
+        self.adjust_next_sync(now);
         self.record_outcome(now);
         self.role = Role::Looking(Looking::new(now, now + self.election_pause()));
         out.push(Output::Role(RoleChange::Looking));
     }
 
-    /// A leader's extra time for a slow learner is useless if the rest of its quorum leaves meanwhile.
-    fn adjust_wait_for_up_to_date(&mut self, now: Millis) {
-        let me = self.core.me();
+    /// Adjusts the next synchronisation to how this one has ended.
+    fn adjust_next_sync(&mut self, now: Millis) {
+        let core = &mut self.core;
         match &self.role {
-            Role::Following(follower) if follower.has_missed_up_to_date(&self.core, now) => {
-                self.core.catch_up_limits.double(me)
+            // A ZooKeeper leader does not count a learner that requests a snapshot. If its quorum
+            // needs this one, it never responds.
+            Role::Following(follower) if follower.awaits_plan() => core.prefers_snapshot = false,
+            // A leader's extra time for a slow learner is useless if the rest of its quorum leaves
+            // meanwhile.
+            Role::Following(follower) if follower.has_missed_up_to_date(core, now) => {
+                core.catch_up_limits.double(core.me())
             }
-            Role::Following(follower) if follower.serves() => self.core.catch_up_limits.reset(me),
-            Role::Leading(leader) if leader.is_established() => self.core.catch_up_limits.reset(me),
             _ => {}
+        }
+
+        if self.has_served() {
+            self.core.prefers_snapshot = false;
+            self.core.catch_up_limits.reset(self.core.me());
+        }
+    }
+
+    fn has_served(&self) -> bool {
+        match &self.role {
+            Role::Leading(leader) => leader.is_established(),
+            Role::Following(follower) => follower.serves(),
+            Role::Looking(_) => false,
         }
     }
 
     /// Records how far the ending role got. A candidate has failed only if it never proposed an
     /// epoch.
     fn record_outcome(&mut self, now: Millis) {
+        let has_served = self.has_served();
         let failed = &mut self.failed_leaders;
         match &self.role {
-            Role::Leading(leader) if leader.is_established() => failed.on_success(),
+            _ if has_served => failed.on_success(),
             Role::Leading(leader) if leader.epoch().is_none() => {
                 failed.on_failure(now, self.core.me())
             }
-            Role::Following(follower) if follower.serves() => failed.on_success(),
             Role::Following(follower) if follower.epoch().is_none() => {
                 failed.on_failure(now, follower.leader())
             }
@@ -123,12 +133,7 @@ impl Zab {
             Role::Looking(_) => {}
         }
 
-        let has_served = match &self.role {
-            Role::Looking(_) => false,
-            Role::Leading(_) => true,
-            Role::Following(follower) => follower.serves(),
-        };
-        self.failed_attempts = if has_served {
+        self.failed_attempts = if has_served || matches!(self.role, Role::Leading(_)) {
             0
         } else {
             self.failed_attempts.saturating_add(1)
@@ -151,9 +156,7 @@ impl Zab {
     /// The vote is unknown while the history is being replaced or the degraded marker removed. A
     /// server with a hung disk can neither lead nor follow.
     pub(super) fn is_ready_to_look(&self) -> bool {
-        !self.core.disk.is_replacing()
-            && !self.core.disk.is_silent()
-            && !self.core.health.is_repairing()
+        !self.is_replacing_history() && !self.core.disk.is_silent()
     }
 
     /// Starts the election if it is due and this server is ready.
