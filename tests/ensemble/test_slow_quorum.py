@@ -5,7 +5,6 @@ import contextlib
 import itertools
 import signal
 import threading
-import time
 
 import pytest
 
@@ -126,45 +125,6 @@ def test_a_writer_on_a_zookeeper_follower_leaves_a_slow_leaders_disk_to_the_othe
         finally:
             is_over.set()
         writes.result()
-
-
-@pytest.mark.needs("zookeeper")
-@pytest.mark.needs("cc")
-def test_a_session_on_a_zookeeper_follower_survives_while_the_leader_does_not_read_its_link(scope):
-    settings = [setting for setting in SETTINGS if setting != "forceSync=no"]
-    cluster = Cluster(scope).configure("joo", *settings, sync_delay=0)
-    zookeeper, _, leader = cluster.servers
-    leader.configure(f"memoryLimitInMb={LIMIT_MIB}")
-    cluster.start()
-    writer = zookeeper.client(timeout_ms=600_000)
-    writer.create("/value")
-
-    def write():
-        for _ in range(300):
-            equal(writer.one(wire.set_data("/value", bytes(100_000))), 0)
-
-    owner = zookeeper.client(timeout_ms=6000)
-    owner.create("/lock", ephemeral=True)
-    leader.set_sync_delay(20)
-
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        writes = pool.submit(write)
-        try:
-            end = time.monotonic() + 12
-            while time.monotonic() < end:
-                assert owner.exists("/lock")
-                time.sleep(0.2)
-            assert not writes.done(), "the leader should have stopped reading"
-        finally:
-            leader.set_sync_delay(0)
-
-        while not writes.done():
-            assert owner.exists("/lock")
-            time.sleep(0.2)
-        writes.result()
-
-    owner.sync()
-    assert owner.exists("/lock")
 
 
 def start_with_zookeeper_observer(scope):

@@ -12,6 +12,7 @@ mod lease;
 mod leasing;
 mod ordering;
 mod packets;
+mod pings;
 mod sessions;
 pub mod transfer;
 mod zookeeper_observers;
@@ -23,6 +24,7 @@ use crate::ensemble::failover::Failover;
 use crate::ensemble::fences::Fences;
 use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::long::LongLease;
+use crate::ensemble::pings::Pings;
 use crate::ensemble::transfer::Transfer;
 use crate::ensemble::zookeeper_observers::Unproposed;
 use crate::interface::admission_io::AdmissionSetup;
@@ -55,6 +57,7 @@ pub(crate) struct Ensemble {
     failover: Failover,
     lease_role: LeaseRole,
     long_lease: LongLease,
+    pings: Pings,
     /// On a learner: it has served this leader's epoch before, on another link or before a restart.
     has_rejoined: bool,
     fences: Fences,
@@ -96,6 +99,7 @@ impl Ensemble {
             failover,
             lease_role: LeaseRole::None,
             long_lease,
+            pings: Pings::default(),
             has_rejoined: false,
             fences: Fences::default(),
             unproposed: Unproposed::default(),

@@ -165,8 +165,9 @@ pub enum Event {
         link: LinkId,
         after: Millis,
     },
-    /// Whether this leader has left a learner's input waiting. The response to a later PING also
-    /// ends that, and so do ten seconds without this event. See [`crate::Zab::unread_since`]. Not API.
+    /// Whether this server has left a link's input waiting. On a leader, the response to a later PING
+    /// also ends that, and so do ten seconds without this event. See [`crate::Zab::unread_since`].
+    /// Not API.
     #[doc(hidden)]
     LinkUnread {
         link: LinkId,

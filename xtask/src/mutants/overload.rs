@@ -127,6 +127,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edits: &[("zab/src/zab/roles.rs", "follower.awaits_plan()", "false")],
     },
     Mutant {
+        name: "unread-ping-unanswered",
+        what: "a learner reports no sessions to ZooKeeper while its disk holds up the leader's PINGs",
+        like: "",
+        edits: &[(
+            "replica/src/ensemble/pings.rs",
+            "!self.consensus.supports(link, TRANSFER | SESSION_LEASES)",
+            "false",
+        )],
+    },
+    Mutant {
+        name: "relayed-sessions-unreported",
+        what: "a master reports a ZooKeeper observer's sessions only in response to a PING",
+        like: "",
+        edits: &[(
+            "replica/src/ensemble/zookeeper_observers.rs",
+            "sessions.record_activity(touch.session, now);",
+            "let _ = (&sessions, touch, now);",
+        )],
+    },
+    Mutant {
         name: "slow-diff-repeats",
         what: "a DIFF that outlasts initLimit gets no more time at the next attempt",
         like: "",

@@ -42,7 +42,7 @@ impl Ensemble {
             return;
         }
         let Event::Packet { link, mut packet } = input else {
-            return self.drive(cx, service, input);
+            return self.on_link_event(cx, service, input);
         };
 
         disarm_imitation(&self.consensus, link, &mut packet);
@@ -78,9 +78,7 @@ impl Ensemble {
                         .for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
                 } else if self.is_synced() {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
-                    let touched = Some(clients.take_touched(cx.tree, cx.now));
-                    cx.out.send_packet(link, Packet::Ping { zxid, touched });
-                    self.long_lease.request_renewal(cx, clients, link);
+                    self.on_leader_ping(cx, service, link, zxid);
                 }
                 self.drive(cx, service, Event::Packet { link, packet });
             }
@@ -108,6 +106,19 @@ impl Ensemble {
                 self.reject(cx, service, link, reason);
             }
             packet => self.drive(cx, service, Event::Packet { link, packet }),
+        }
+    }
+
+    /// Handles any event from the peer connections but a packet.
+    fn on_link_event(&mut self, cx: &mut Step, service: &mut Service, input: Event) {
+        match input {
+            Event::LinkUnread {
+                link,
+                is_unread: true,
+            } if self.zab().leader_link() == Some(link) && self.is_synced() => {
+                self.on_leader_unread(cx, service, link)
+            }
+            input => self.drive(cx, service, input),
         }
     }
 
@@ -256,7 +267,7 @@ impl Ensemble {
                 true
             }
             Some(leader) if zab.serves_observer(link) => {
-                !self.admit_to_relay(service, link, leader, packet)
+                !self.admit_to_relay(cx.now.monotonic, service, link, leader, packet)
                     || service.clients.relay_request(link, leader, packet, cx.out)
             }
             _ => false,

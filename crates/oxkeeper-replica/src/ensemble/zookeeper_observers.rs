@@ -115,6 +115,7 @@ impl Ensemble {
     /// Sees an observer's packet before it is relayed, and may mark it. Returns false if it must wait.
     pub(super) fn admit_to_relay(
         &mut self,
+        now: Millis,
         service: &mut Service,
         observer: LinkId,
         leader: LinkId,
@@ -162,6 +163,14 @@ impl Ensemble {
                     service.clients.touch_relayed(session, timeout);
                 }
                 !is_held
+            }
+            // This server's reports, unlike its PINGs, do not wait for its disk.
+            Packet::Ping { ref touched, .. } => {
+                let sessions = service.clients.sessions_mut();
+                for touch in touched.iter().flatten() {
+                    sessions.record_activity(touch.session, now);
+                }
+                true
             }
             _ => true,
         }

@@ -244,6 +244,77 @@ fn a_congested_quorum_link_withholds_nothing() {
 }
 
 #[test]
+fn a_learner_that_leaves_its_link_unread_keeps_the_sessions_alive() {
+    // The ZooKeeper members, and the client's server. Server 4 is an observer behind a master.
+    let cases: [(&[i64], i64); 4] = [(&[3], 1), (&[3], 4), (&[4], 4), (&[], 4)];
+
+    for (legacy, server) in cases {
+        let (mut cluster, _) = keeping(3, 1, |c, _| {
+            c.options.session_timeout_max = Millis(4 * TICK);
+            c.sync_limit = 20;
+            c.observer_masters = true;
+            c.legacy = legacy.to_vec();
+        });
+        let c = &mut cluster;
+        c.kill(2);
+        wait(c, 3 * TICK);
+        let mut client = Pinger::new(c, server, TICK);
+
+        c.lagging = Some(1);
+        c.sent.clear();
+        for _ in 0..15 {
+            client.run(c, TICK);
+            leave_unread(c, 1, 3);
+        }
+
+        assert!(is_alive(c, 3, client.session), "{legacy:?}, {server}");
+        assert_eq!(pings(c, 1, 3) > 0, legacy == [3], "{legacy:?}, {server}");
+    }
+}
+
+#[test]
+fn a_learner_that_reads_no_ping_for_sync_limit_lets_zookeeper_drop_it() {
+    let (mut cluster, _) = keeping(3, 0, |c, _| {
+        c.sync_limit = 4;
+        c.legacy = vec![3];
+    });
+    let c = &mut cluster;
+    let writer = c.client(3);
+    c.lagging = Some(1);
+
+    // It gets through these far more slowly than the leader's PINGs follow them.
+    for n in 0..20 {
+        create(c, 3, writer, &format!("/{n}"), 0);
+    }
+    let sent_each_tick = [(); 6].map(|()| {
+        c.sent.clear();
+        wait(c, TICK);
+        c.deliver_backlog();
+        leave_unread(c, 1, 3);
+        c.run_until("delivery", Cluster::is_idle);
+        pings(c, 1, 3)
+    });
+
+    assert_eq!(sent_each_tick, [1, 1, 1, 1, 0, 0]);
+}
+
+fn leave_unread(c: &mut Cluster, server: i64, leader: i64) {
+    let link = c.link(server, leader);
+    let is_unread = true;
+    c.input(
+        server,
+        Event::Peer(ZabEvent::LinkUnread { link, is_unread }),
+    );
+}
+
+fn pings(c: &Cluster, from: i64, to: i64) -> usize {
+    let on_link = c.sent.iter().filter(|sent| (sent.0, sent.1) == (from, to));
+    on_link
+        .filter(|(.., packet)| matches!(packet, Packet::Ping { .. }))
+        .count()
+}
+
+#[test]
 fn a_learner_is_behind_from_sync_limit_until_its_link_has_drained() {
     // A slow link is no lag while a learner of the leader has every commit.
     for (server, has_writes) in [(1, true), (4, true), (1, false)] {

@@ -181,13 +181,11 @@ impl Intake {
         Some(piled_up)
     }
 
-    /// A learner's sessions must not expire because its reports wait in the socket.
+    /// No session may expire because a PING or a report waits in the socket.
     fn report_unread(&self, is_unread: bool) {
-        if self.link.side == Side::Leader {
-            let link = self.link.id;
-            let event = ZabEvent::LinkUnread { link, is_unread };
-            self.shared.core.enqueue(to_core(event));
-        }
+        let link = self.link.id;
+        let event = ZabEvent::LinkUnread { link, is_unread };
+        self.shared.core.enqueue(to_core(event));
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
@@ -196,6 +194,8 @@ impl Intake {
         let backlog = &self.shared.server.history.backlog;
         let for_snapshots = self.shared.core.memory.snapshot_pause.get();
         match self.link.side {
+            // An observer master logs nothing that it reads from its observers.
+            Side::Leader if self.shared.is_serving_follower.load(Relaxed) => false,
             Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
             // What waits for the core goes to the disk next.
             Side::Learner(_) => {

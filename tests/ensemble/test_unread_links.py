@@ -1,0 +1,85 @@
+"""A server whose disk is far behind leaves its peers' input in the socket. No live session expires because of that."""
+
+import concurrent.futures
+import time
+
+import pytest
+
+from harness import wire
+from harness.checks import equal
+from harness.cluster import Cluster
+
+pytestmark = pytest.mark.needs("network", "zookeeper", "cc")
+
+SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=600000"
+TIMEOUT_S = 6
+
+
+def start(scope, layout, *settings, **options):
+    cluster = Cluster(scope).configure(layout, *SETTINGS, *settings, sync_delay=0, **options)
+    for server, kind in zip(cluster.servers, layout + options.get("observer_kind", "")):
+        if kind == "o":
+            server.configure("memoryLimitInMb=64")
+    return cluster.start()
+
+
+def check_session_survives(stalled, owners_server, writers_server, beside=lambda: None):
+    """Stalls a disk for two session timeouts, under writes that exceed its queue. Returns whether that held them up."""
+    writer = writers_server.client(timeout_ms=600_000)
+    writer.create("/value")
+
+    def write():
+        for _ in range(300):
+            equal(writer.one(wire.set_data("/value", bytes(100_000))), 0)
+
+    owner = owners_server.client(timeout_ms=TIMEOUT_S * 1000)
+    owner.create("/lock", ephemeral=True)
+
+    def stay_active():
+        assert owner.exists("/lock")
+        beside()
+        time.sleep(0.2)
+
+    stalled.set_sync_delay(2 * TIMEOUT_S + 2)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writes = pool.submit(write)
+        try:
+            end = time.monotonic() + 2 * TIMEOUT_S
+            while time.monotonic() < end:
+                stay_active()
+            were_held_up = not writes.done()
+        finally:
+            stalled.set_sync_delay(0)
+
+        while not writes.done():
+            stay_active()
+        writes.result()
+
+    writer.sync()
+    assert writer.exists("/lock")
+    return were_held_up
+
+
+def test_on_a_zookeeper_follower_of_a_stalled_leader(scope):
+    zookeeper, _, leader = start(scope, "joo")
+    assert check_session_survives(leader, zookeeper, zookeeper), "the leader should have stopped reading"
+
+
+def test_on_a_stalled_follower_of_zookeeper(scope):
+    follower, _, leader = start(scope, "ooj")
+    check_session_survives(follower, follower, leader)
+
+
+@pytest.mark.parametrize(("layout", "kind"), [("ooo", "j"), ("ooj", "j"), ("ooj", "o")])
+def test_on_an_observer_of_a_stalled_master(scope, layout, kind):
+    *followers, leader, observer = start(scope, layout, "observerMasterPort=2191", observers=1, observer_kind=kind, own_hosts=True)
+    [master] = [follower for follower in followers if follower.mntr("synced_observers")]
+
+    # Reads make the master take more from the leader, until it reads no link at all.
+    reader = master.client(timeout_ms=600_000)
+    check_session_survives(master, observer, leader, beside=lambda: reader.exists("/"))
+
+
+def test_on_a_stalled_observer_behind_a_master_and_zookeeper(scope):
+    *_, leader, observer = start(scope, "ooj", "observerMasterPort=2191", observers=1, observer_kind="o", own_hosts=True)
+    check_session_survives(observer, observer, leader)
