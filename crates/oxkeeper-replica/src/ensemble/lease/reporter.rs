@@ -56,6 +56,8 @@ pub(crate) struct Reporter {
     next_number: i64,
     /// Grants for earlier reports are outdated.
     awaited_number: i64,
+    /// The first report since it was synchronised.
+    synced_number: i64,
     next_report_at: Millis,
     /// A request waits for the next report.
     is_wanted: bool,
@@ -83,6 +85,7 @@ impl Reporter {
             is_synced: false,
             next_number: 0,
             awaited_number: 0,
+            synced_number: i64::MAX,
             next_report_at: cx.now.monotonic + timing.interval,
             is_wanted: false,
             on_link: VecDeque::new(),
@@ -105,6 +108,7 @@ impl Reporter {
     ) {
         self.is_synced = true;
         self.awaited_number = self.next_number;
+        self.synced_number = self.next_number;
         self.on_link.clear();
         cx.signals.leases.has_only_snapshot = Some(self.delay.has_only_snapshot());
 
@@ -252,7 +256,14 @@ impl Reporter {
     /// The link has returned the grant for a report.
     pub(crate) fn on_link_response(&mut self, grant: &Grant) {
         self.on_link.retain(|report| report.number > grant.number);
-        self.delay.on_link_grant(grant.sent_at);
+        if self.shows_progress(grant) {
+            self.delay.on_link_grant(grant.sent_at);
+        }
+    }
+
+    /// A grant from the time of a snapshot arrives before the writes that the snapshot lacks.
+    fn shows_progress(&self, grant: &Grant) -> bool {
+        !self.delay.has_only_snapshot() || grant.number >= self.synced_number
     }
 
     /// Returns the confirmed time if the grant has renewed the lease. `logged` is the end of this
@@ -265,7 +276,7 @@ impl Reporter {
         logged: Zxid,
     ) -> Option<Millis> {
         let now = cx.now.monotonic;
-        if self.is_synced && grant.holder == self.id {
+        if self.is_synced && grant.holder == self.id && self.shows_progress(grant) {
             if let Some(committed) = grant.committed {
                 self.delay.on_commit_named(grant.sent_at, committed, logged);
             }
