@@ -6,6 +6,7 @@ No check depends on a rate: the slow member simply cannot have received what the
 import contextlib
 import os
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -94,6 +95,8 @@ def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapsh
     slow.host.limit_download([leader.host], 20_000)
     slow.start()
     wait("the snapshot", lambda: slow.log.read_text().count("Getting a snapshot") > received)
+    # The leader's first grants then precede the writes.
+    time.sleep(1)
     write(writer, 2)
     equal(snapshots_sent(leader), before)
     last_zxid = re.search(r"Zxid: \w+", leader.query("srvr"))[0]
@@ -198,6 +201,27 @@ def test_a_slow_quorum_disconnects_no_client_behind_an_observer_master(cluster):
         assert {writer.result() for writer in writers for _ in writes} == {0}
 
     assert reader.exists("/value")
+
+
+@pytest.mark.parametrize("kind", ["o", pytest.param("j", marks=pytest.mark.needs("zookeeper"))], ids=["oxkeeper", "zookeeper"])
+def test_a_follower_waits_for_the_snapshot_of_another_that_the_quorum_needs(cluster, kind):
+    slow, first, second, waiting, leader = cluster.configure(f"ooo{kind}o", *SETTINGS, own_hosts=True).start()
+    slow.stop()
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+    writer.pipeline([wire.create(f"/node-{n}", VALUE) for n in range(40)])
+    writer.pipeline([wire.set_data("/value", b"")] * 600)
+    first.stop()
+    second.stop()
+    wait("the outage", lambda: not leader.mode() and not waiting.mode())
+
+    # The snapshot takes more than twice syncLimit.
+    slow.host.limit_download([leader.host], LINK_RATE)
+    before = slow.log.read_text().count("Getting a snapshot")
+    slow.start()
+
+    wait("the member to serve", slow.mode)
+    equal(slow.log.read_text().count("Getting a snapshot"), before + 1)
 
 
 def test_a_lease_connection_opens_although_its_dial_takes_more_than_half_a_second(cluster):

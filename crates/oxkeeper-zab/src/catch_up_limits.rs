@@ -2,8 +2,7 @@
 //!
 //! The protocol has no heartbeat in that phase, so a slow disk or link looks like a dead server. With
 //! a fixed limit such a learner would be sent the same DIFF or snapshot forever. Each timeout
-//! therefore doubles its limit, until it has synchronised. A server's entry for itself applies to its
-//! wait for UPTODATE, which needs such a learner.
+//! therefore doubles its limit, until it has synchronised.
 
 use std::collections::BTreeMap;
 

@@ -86,6 +86,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "slow-diff-repeats",
             "snapshot-preference-stays",
             "votes-of-the-old-list",
+            "waiting-follower-leaves",
             "waits-for-who-has-left",
         ],
     ),

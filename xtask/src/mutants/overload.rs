@@ -147,6 +147,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
     },
     Mutant {
+        name: "waiting-follower-leaves",
+        what: "a follower times out while its leader waits for another one's snapshot",
+        like: "",
+        edits: &[(
+            "zab/src/leader/liveness.rs",
+            "self.ping_waiting_followers(core, out);",
+            "let _ = Leader::ping_waiting_followers;",
+        )],
+    },
+    Mutant {
         name: "slow-diff-repeats",
         what: "a DIFF that outlasts initLimit gets no more time at the next attempt",
         like: "",

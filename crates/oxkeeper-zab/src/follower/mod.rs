@@ -147,12 +147,6 @@ impl Follower {
         matches!(&self.phase, Phase::Sync(sync) if sync.awaits_plan())
     }
 
-    /// Whether it has caught up, and has waited in vain for its leader to have a quorum.
-    pub(crate) fn has_missed_up_to_date(&self, core: &Core, now: Millis) -> bool {
-        matches!(&self.phase, Phase::Sync(sync) if sync.awaits_up_to_date())
-            && self.silent_at(core).is_some_and(|at| at <= now)
-    }
-
     pub(crate) fn serves(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_) | Phase::Inform(_))
     }

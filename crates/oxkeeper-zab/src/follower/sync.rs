@@ -127,10 +127,6 @@ impl Sync {
         matches!(self.step, Step::Plan)
     }
 
-    pub(crate) fn awaits_up_to_date(&self) -> bool {
-        matches!(&self.step, Step::Receiving(receiving) if receiving.acceptance == Acceptance::Acked)
-    }
-
     /// How long the leader may be silent; `None` while the I/O layer watches the stream of a
     /// snapshot, and while the leader waits for this server to store it.
     pub(crate) fn timeout(&self, core: &Core) -> Option<Millis> {
@@ -143,11 +139,7 @@ impl Sync {
             Step::Receiving(Receiving {
                 acceptance: Acceptance::Acked,
                 ..
-            }) => {
-                let first = core.sync_time().min(core.init_time());
-                let factor = core.catch_up_limits.factor(core.me());
-                Some(Millis(first.0.saturating_mul(factor)))
-            }
+            }) => Some(core.sync_time().min(core.init_time())),
             _ => Some(core.init_time()),
         }
     }

@@ -697,28 +697,6 @@ fn long_sync_limit_does_not_extend_the_wait_for_uptodate() {
     assert_eq!(f.pass(1), ["close 9: Silent", "looking"]);
 }
 
-#[test]
-fn a_wait_for_uptodate_that_times_out_doubles_until_the_server_has_served() {
-    let mut f = Bench::discovered(1, 3);
-    let mut epoch = 2;
-    let seconds = [false, false, true, false].map(|is_established| {
-        f.packet(9, Packet::Diff { zxid: z(1, 3) });
-        f.packet(9, new_leader(epoch));
-        f.disk();
-        if is_established {
-            f.packet(9, up_to_date());
-        }
-        let seconds = (1..100).find(|_| f.pass(1000).contains(&"looking".to_string()));
-
-        epoch += 1;
-        f.pass(200);
-        meet_next_leader(&mut f, epoch);
-        seconds.unwrap()
-    });
-
-    assert_eq!(seconds, [10, 20, 10, 10]);
-}
-
 /// Delivers a voter's notification from the round that elected the leader.
 fn notify(f: &mut Bench, from: i64, state: PeerState, leader: i64) -> Vec<String> {
     let notification = note(state, leader, z(1, 3), 1, 2);

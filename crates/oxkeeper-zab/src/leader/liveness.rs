@@ -7,11 +7,12 @@
 //! after a quorum has held for the finalize wait or all reachable voters have voted, and votes only
 //! improve within a round.
 
+use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, ServerId};
 
-use super::learner::Learner;
+use super::learner::{Learner, State};
 use super::{Leader, Phase, counts_for_epoch};
-use crate::core::{Core, RoleOutcome};
+use crate::core::{Core, RoleOutcome, send};
 use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 
@@ -75,7 +76,20 @@ impl Leader {
 
         self.update_led_at(core, now);
         self.send_pings(core, Some(now), out);
+        self.ping_waiting_followers(core, out);
         RoleOutcome::Stay
+    }
+
+    /// Keeps the followers that wait for UPTODATE from timing out while the quorum needs a slower
+    /// one. They do not respond yet, and neither do ZooKeeper's.
+    fn ping_waiting_followers(&self, core: &Core, out: &mut Vec<Output>) {
+        let zxid = core.history.last_logged();
+        for (link, learner) in &self.learners {
+            if matches!(learner.state, State::Synced) && !learner.observer {
+                let touched = None;
+                send(*link, Packet::Ping { zxid, touched }, out);
+            }
+        }
     }
 
     /// Closes the links that have timed out. Returns whether there were any.

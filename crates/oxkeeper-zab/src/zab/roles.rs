@@ -81,31 +81,17 @@ impl Zab {
         self.core.election.leave();
         self.core.expected_snapshot = None;
 
-        self.adjust_next_sync(now);
+        // A ZooKeeper leader does not count a learner that requests a snapshot. If its quorum needs
+        // this one, it never responds.
+        let is_unanswered =
+            matches!(&self.role, Role::Following(follower) if follower.awaits_plan());
+        if is_unanswered || self.has_served() {
+            self.core.prefers_snapshot = false;
+        }
+
         self.record_outcome(now);
         self.role = Role::Looking(Looking::new(now, now + self.election_pause()));
         out.push(Output::Role(RoleChange::Looking));
-    }
-
-    /// Adjusts the next synchronisation to how this one has ended.
-    fn adjust_next_sync(&mut self, now: Millis) {
-        let core = &mut self.core;
-        match &self.role {
-            // A ZooKeeper leader does not count a learner that requests a snapshot. If its quorum
-            // needs this one, it never responds.
-            Role::Following(follower) if follower.awaits_plan() => core.prefers_snapshot = false,
-            // A leader's extra time for a slow learner is useless if the rest of its quorum leaves
-            // meanwhile.
-            Role::Following(follower) if follower.has_missed_up_to_date(core, now) => {
-                core.catch_up_limits.double(core.me())
-            }
-            _ => {}
-        }
-
-        if self.has_served() {
-            self.core.prefers_snapshot = false;
-            self.core.catch_up_limits.reset(self.core.me());
-        }
     }
 
     fn has_served(&self) -> bool {

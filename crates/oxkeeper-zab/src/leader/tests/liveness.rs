@@ -14,6 +14,23 @@ fn synced_learners_are_pinged_twice_per_tick() {
     assert!(l.pong(2)[0].contains("no unsolicited PING"));
 }
 
+#[test]
+fn a_ping_before_uptodate_expects_no_response() {
+    let mut l = Bench::new(1, durable(3));
+    l.elect(1);
+    l.join(2, 2, 1);
+    l.disk();
+    l.ack_epoch(2, Some(1), z(1, 3));
+    assert!(l.pass(1000).is_empty(), "it has not acknowledged NEWLEADER");
+
+    // The quorum still lacks the leader's own disk.
+    l.ack(2, z(2, 0));
+    assert_eq!(l.pass(1000), ["2 PING 1.3"]);
+
+    assert!(l.disk().contains(&"2 UPTODATE".to_string()));
+    assert_eq!(l.zab.unanswered_pings(LinkId(2)), 0);
+}
+
 fn report_unread(l: &mut Bench, is_unread: bool) -> Option<Millis> {
     let link = LinkId(2);
     l.step(Event::LinkUnread { link, is_unread });
