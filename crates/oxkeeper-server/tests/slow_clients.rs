@@ -126,10 +126,13 @@ fn pings_behind_unread_output_keep_the_session_under_tls() {
     eventually("the session expires", || !flooded.has_session());
 }
 
-/// Reads at most 5 MB a second for two session timeouts.
-fn read_slowly(server: &TestServer, mut socket: &TcpStream) {
+/// Reads at most 5 MB a second, during `first` and then for two session timeouts.
+fn read_slowly(server: &TestServer, mut socket: &TcpStream, first: impl FnOnce()) {
     let read = move || drop(socket.read_exact(&mut [0; 100_000]));
-    repeating(read, || (0..2).for_each(|_| outlast_a_session(server)));
+    repeating(read, || {
+        first();
+        (0..2).for_each(|_| outlast_a_session(server));
+    });
 }
 
 #[test]
@@ -138,23 +141,18 @@ fn a_client_that_cannot_send_keeps_its_session_while_it_reads() {
     let server = TestServer::start(&format!("{CONFIG}memoryLimitInMb=240"));
     let mut flooded = Flooded::new(&server, server.socket(), SHORT_MS, 120);
     let mut socket = &flooded.slow.socket;
-    let pings = ping().repeat(1000);
+    let reads = get(2, "/lock", false).repeat(1000);
     socket
         .set_write_timeout(Some(Duration::from_millis(100)))
         .unwrap();
-    while socket.write_all(&pings).is_ok() {}
-    read_slowly(&server, socket);
-    assert!(flooded.has_session());
 
-    // Each queued ping renews the session when it is served, and there are about half a million.
-    let received = || server.metric("packets_received").parse::<u64>().unwrap();
-    for _ in 0..100 {
-        let before = received();
-        outlast_a_session(&server);
-        if received() < before + 1000 {
-            break;
-        }
-    }
+    // A client that neither reads nor can send would be served until it is closed for its buffers.
+    read_slowly(
+        &server,
+        socket,
+        || while socket.write_all(&reads).is_ok() {},
+    );
+    assert!(flooded.has_session());
     eventually("the session expires", || !flooded.has_session());
 }
 
@@ -162,7 +160,7 @@ fn a_client_that_cannot_send_keeps_its_session_while_it_reads() {
 fn reading_does_not_keep_the_session_of_a_silent_client() {
     let server = TestServer::start(CONFIG);
     let mut flooded = Flooded::new(&server, server.socket(), SHORT_MS, 120);
-    read_slowly(&server, &flooded.slow.socket);
+    read_slowly(&server, &flooded.slow.socket, || {});
     assert!(!flooded.has_session());
 }
 
