@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import wire
-from harness.checks import equal
+from harness.checks import equal, is_refused, wait
 from harness.cluster import Cluster
 
 pytestmark = pytest.mark.needs("network", "zookeeper", "cc")
@@ -83,3 +83,17 @@ def test_on_an_observer_of_a_stalled_master(scope, layout, kind):
 def test_on_a_stalled_observer_behind_a_master_and_zookeeper(scope):
     *_, leader, observer = start(scope, "ooj", "observerMasterPort=2191", observers=1, observer_kind="o", own_hosts=True)
     check_session_survives(observer, observer, leader)
+
+
+def test_a_stalled_follower_sends_its_clients_away_once_zookeeper_is_gone(scope):
+    follower, _, leader = start(scope, "ooj")
+    reader, writer = (server.client(timeout_ms=600_000) for server in (follower, leader))
+    writer.create("/value")
+
+    follower.set_sync_delay(600)
+    for _ in range(300):
+        writer.call(wire.set_data("/value", bytes(100_000)))
+    assert reader.exists("/")
+    leader.stop()
+
+    wait("the client to be closed", lambda: is_refused(lambda: reader.exists("/")))

@@ -110,6 +110,12 @@ impl Intake {
             if let Some(piled_up) = self.wait_for_the_disk() {
                 // Behind a larger one, the learner's own queue may hold more.
                 has_small_pile = (1..=BUFFER_BYTES_MIN).contains(&piled_up);
+
+                // At the disk's pace, the rest would keep clients on a server without a leader.
+                if !self.link.is_open() {
+                    let ended = &mut lock(&self.decoder).ended;
+                    return ended.get_or_insert(EndReason::Broken.into()).to_string();
+                }
             }
 
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
@@ -713,6 +719,8 @@ fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
 enum EndReason {
     #[error("closed by the peer")]
     Closed,
+    #[error("closed while its input waited for the disk")]
+    Broken,
     #[error("read failed: {0}")]
     Read(io::Error),
     #[error("cannot set the read timeout: {0}")]

@@ -61,6 +61,7 @@ pub struct PeerLink {
     unidentified: AtomicBool,
     /// The core closed the link, so it needs no `LinkClosed`.
     closed: AtomicBool,
+    is_shut_down: AtomicBool,
 }
 
 impl PeerLink {
@@ -95,6 +96,7 @@ impl PeerLink {
             }),
             unidentified: AtomicBool::new(side == Side::Leader),
             closed: AtomicBool::new(false),
+            is_shut_down: AtomicBool::new(false),
         }
     }
 
@@ -110,9 +112,9 @@ impl PeerLink {
         }
     }
 
-    /// Whether the link has been neither closed nor ended locally.
+    /// Whether this server has not shut the link down, as it does after a failed write.
     pub(crate) fn is_open(&self) -> bool {
-        !self.closed.load(Relaxed) && !lock(&self.queue).ended
+        !self.is_shut_down.load(Relaxed)
     }
 
     /// The batches of packets and the bytes that wait for the socket.
@@ -391,6 +393,7 @@ impl PeerLink {
 
     /// Shuts down both directions, which ends the link's threads.
     pub fn shut_down(&self) {
+        self.is_shut_down.store(true, Relaxed);
         // Either side may have closed it already.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
