@@ -132,8 +132,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/pings.rs",
-            "!self.consensus.supports(link, TRANSFER | SESSION_LEASES)",
-            "false",
+            "self.consensus.supports(link, TRANSFER | SESSION_LEASES)",
+            "true",
         )],
     },
     Mutant {

@@ -10,7 +10,7 @@ use oxkeeper_proto::extension::capability::TRANSFER;
 use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, Zxid};
-use oxkeeper_zab::{Event, LinkId};
+use oxkeeper_zab::{Event, LinkId, RoleChange};
 
 #[derive(Debug, Default)]
 pub(super) struct Pings {
@@ -37,10 +37,7 @@ impl Ensemble {
     /// The I/O layer has left input from the leader or observer master in the socket.
     pub(super) fn on_leader_unread(&mut self, cx: &mut Step, service: &mut Service, link: LinkId) {
         let now = cx.now.monotonic;
-
-        // ZooKeeper keeps a learner's backlog on its heap, so it must still drop one that is stuck.
-        let read_at = self.pings.read_at.max(self.consensus.role_since());
-        if now > read_at + self.failover.sync_time() || now < self.pings.next_own_at {
+        if now < self.pings.next_own_at {
             return;
         }
 
@@ -48,9 +45,24 @@ impl Ensemble {
         self.drive(cx, service, Event::PingObservers);
 
         // An Oxkeeper leader counts its PINGs' responses, and has the reports of leases instead.
-        if !self.consensus.supports(link, TRANSFER | SESSION_LEASES) {
+        if self.consensus.supports(link, TRANSFER | SESSION_LEASES) {
+            return;
+        }
+
+        if self.is_stuck_observer(now) {
+            let reason = "this observer is more than syncLimit behind it. Check the disk";
+            self.reject(cx, service, link, reason.into());
+        } else {
             send_sessions(cx, service, link, self.zab().last_logged());
         }
+    }
+
+    /// ZooKeeper keeps an observer's backlog on its heap, and drops only one that is silent. A
+    /// follower stays, because the quorum may need it.
+    fn is_stuck_observer(&self, now: Millis) -> bool {
+        let read_at = self.pings.read_at.max(self.consensus.role_since());
+        matches!(self.consensus.role(), RoleChange::Observing { .. })
+            && now > read_at + self.failover.sync_time()
     }
 }
 

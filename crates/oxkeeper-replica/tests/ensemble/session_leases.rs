@@ -273,29 +273,33 @@ fn a_learner_that_leaves_its_link_unread_keeps_the_sessions_alive() {
 }
 
 #[test]
-fn a_learner_that_reads_no_ping_for_sync_limit_lets_zookeeper_drop_it() {
-    let (mut cluster, _) = keeping(3, 0, |c, _| {
-        c.sync_limit = 4;
-        c.legacy = vec![3];
-    });
-    let c = &mut cluster;
-    let writer = c.client(3);
-    c.lagging = Some(1);
+fn without_zookeepers_ping_for_sync_limit_a_follower_goes_on_and_an_observer_leaves() {
+    for (server, expected) in [(1, [1; 5]), (4, [1, 1, 1, 1, 0])] {
+        let (mut cluster, _) = keeping(3, 1, |c, _| {
+            c.sync_limit = 4;
+            c.legacy = vec![3];
+        });
+        let c = &mut cluster;
+        let writer = c.client(3);
+        c.lagging = Some(server);
 
-    // It gets through these far more slowly than the leader's PINGs follow them.
-    for n in 0..20 {
-        create(c, 3, writer, &format!("/{n}"), 0);
+        // The leader's next PING is behind these.
+        for n in 0..20 {
+            create(c, 3, writer, &format!("/{n}"), 0);
+        }
+        let closed = c.links_closed;
+        let sent_each_tick = [(); 5].map(|()| {
+            c.sent.clear();
+            wait(c, TICK);
+            c.deliver_backlog();
+            leave_unread(c, server, 3);
+            c.run_until("delivery", Cluster::is_idle);
+            pings(c, server, 3)
+        });
+
+        assert_eq!(sent_each_tick, expected, "server {server}");
+        assert_eq!(c.links_closed > closed, server == 4);
     }
-    let sent_each_tick = [(); 6].map(|()| {
-        c.sent.clear();
-        wait(c, TICK);
-        c.deliver_backlog();
-        leave_unread(c, 1, 3);
-        c.run_until("delivery", Cluster::is_idle);
-        pings(c, 1, 3)
-    });
-
-    assert_eq!(sent_each_tick, [1, 1, 1, 1, 0, 0]);
 }
 
 fn leave_unread(c: &mut Cluster, server: i64, leader: i64) {
