@@ -30,8 +30,7 @@ impl Ensemble {
     ) {
         self.pings.read_at = cx.now.monotonic;
         send_sessions(cx, service, link, zxid);
-        self.long_lease
-            .request_renewal(cx, &mut service.clients, link);
+        self.long_lease.request_renewal(cx, &service.clients, link);
     }
 
     /// The I/O layer has left input from the leader or observer master in the socket.
