@@ -54,10 +54,6 @@ impl Consensus {
         self.role_since = now;
     }
 
-    pub(crate) fn role_since(&self) -> Millis {
-        self.role_since
-    }
-
     pub(crate) fn looking_since(&self) -> Option<Millis> {
         (self.role == RoleChange::Looking).then_some(self.role_since)
     }

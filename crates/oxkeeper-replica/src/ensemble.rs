@@ -12,7 +12,6 @@ mod lease;
 mod leasing;
 mod ordering;
 mod packets;
-mod pings;
 mod sessions;
 pub mod transfer;
 mod zookeeper_observers;
@@ -24,7 +23,6 @@ use crate::ensemble::failover::Failover;
 use crate::ensemble::fences::Fences;
 use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::long::LongLease;
-use crate::ensemble::pings::Pings;
 use crate::ensemble::transfer::Transfer;
 use crate::ensemble::zookeeper_observers::Unproposed;
 use crate::interface::admission_io::AdmissionSetup;
@@ -57,7 +55,8 @@ pub(crate) struct Ensemble {
     failover: Failover,
     lease_role: LeaseRole,
     long_lease: LongLease,
-    pings: Pings,
+    /// On a learner whose link is unread: its next PING is not due before this time.
+    next_own_ping_at: Millis,
     /// On a learner: it has served this leader's epoch before, on another link or before a restart.
     has_rejoined: bool,
     fences: Fences,
@@ -99,7 +98,7 @@ impl Ensemble {
             failover,
             lease_role: LeaseRole::None,
             long_lease,
-            pings: Pings::default(),
+            next_own_ping_at: now,
             has_rejoined: false,
             fences: Fences::default(),
             unproposed: Unproposed::default(),

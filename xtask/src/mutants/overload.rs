@@ -131,9 +131,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "a learner reports no sessions to ZooKeeper while its disk holds up the leader's PINGs",
         like: "",
         edits: &[(
-            "replica/src/ensemble/pings.rs",
-            "self.consensus.supports(link, TRANSFER | SESSION_LEASES)",
-            "true",
+            "replica/src/ensemble/packets.rs",
+            "!self.consensus.supports(link, TRANSFER | SESSION_LEASES)",
+            "false",
         )],
     },
     Mutant {

@@ -7,6 +7,7 @@
 //! | PING | leader | Liveness check | PING with the sessions that were active |
 
 use super::Ensemble;
+use crate::clients::Clients;
 use crate::consensus::disarm_imitation;
 use crate::ensemble::lease::LeaseRole;
 use crate::interface::leadership::DisconnectReason;
@@ -15,6 +16,7 @@ use crate::interface::step::Step;
 use crate::service::Service;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
+use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
@@ -78,7 +80,8 @@ impl Ensemble {
                         .for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
                 } else if self.is_synced() {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
-                    self.on_leader_ping(cx, service, link, zxid);
+                    send_active_sessions(cx, clients, link, zxid);
+                    self.long_lease.request_renewal(cx, clients, link);
                 }
                 self.drive(cx, service, Event::Packet { link, packet });
             }
@@ -119,6 +122,23 @@ impl Ensemble {
                 self.on_leader_unread(cx, service, link)
             }
             input => self.drive(cx, service, input),
+        }
+    }
+
+    /// A slow disk leaves the leader's PINGs in the socket. The learner then goes on without them,
+    /// or the sessions of its clients and observers would expire.
+    fn on_leader_unread(&mut self, cx: &mut Step, service: &mut Service, link: LinkId) {
+        let now = cx.now.monotonic;
+        if now < self.next_own_ping_at {
+            return;
+        }
+
+        self.next_own_ping_at = now + Millis(service.settings.tick.0 / 4);
+        self.drive(cx, service, Event::PingObservers);
+
+        // An Oxkeeper leader counts its PINGs' responses, and has the reports of leases instead.
+        if !self.consensus.supports(link, TRANSFER | SESSION_LEASES) {
+            send_active_sessions(cx, &mut service.clients, link, self.zab().last_logged());
         }
     }
 
@@ -275,17 +295,16 @@ impl Ensemble {
     }
 
     /// Closes the link of a peer that has violated the protocol.
-    pub(super) fn reject(
-        &mut self,
-        cx: &mut Step,
-        service: &mut Service,
-        link: LinkId,
-        reason: String,
-    ) {
+    fn reject(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, reason: String) {
         cx.out.peers.push(PeerOutput::CloseLink {
             link,
             why: LinkEnd::Misbehaved(reason),
         });
         self.drive(cx, service, Event::LinkClosed { link });
     }
+}
+
+fn send_active_sessions(cx: &mut Step, clients: &mut Clients, link: LinkId, zxid: Zxid) {
+    let touched = Some(clients.take_touched(cx.tree, cx.now));
+    cx.out.send_packet(link, Packet::Ping { zxid, touched });
 }

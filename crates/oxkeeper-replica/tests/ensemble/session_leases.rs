@@ -273,8 +273,8 @@ fn a_learner_that_leaves_its_link_unread_keeps_the_sessions_alive() {
 }
 
 #[test]
-fn without_zookeepers_ping_for_sync_limit_a_follower_goes_on_and_an_observer_leaves() {
-    for (server, expected) in [(1, [1; 5]), (4, [1, 1, 1, 1, 0])] {
+fn a_slow_learner_keeps_reporting_although_zookeepers_ping_is_sync_limit_late() {
+    for server in [1, 4] {
         let (mut cluster, _) = keeping(3, 1, |c, _| {
             c.sync_limit = 4;
             c.legacy = vec![3];
@@ -287,8 +287,7 @@ fn without_zookeepers_ping_for_sync_limit_a_follower_goes_on_and_an_observer_lea
         for n in 0..20 {
             create(c, 3, writer, &format!("/{n}"), 0);
         }
-        let closed = c.links_closed;
-        let sent_each_tick = [(); 5].map(|()| {
+        let sent_each_tick = [(); 8].map(|()| {
             c.sent.clear();
             wait(c, TICK);
             c.deliver_backlog();
@@ -297,8 +296,7 @@ fn without_zookeepers_ping_for_sync_limit_a_follower_goes_on_and_an_observer_lea
             pings(c, server, 3)
         });
 
-        assert_eq!(sent_each_tick, expected, "server {server}");
-        assert_eq!(c.links_closed > closed, server == 4);
+        assert_eq!(sent_each_tick, [1; 8], "server {server}");
     }
 }
 
