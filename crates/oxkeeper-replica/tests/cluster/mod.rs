@@ -303,6 +303,19 @@ impl Cluster {
             .is_some()
     }
 
+    /// Delivers only the part of the backlog that has come from `peer`.
+    pub(crate) fn deliver_backlog_from(&mut self, peer: i64) {
+        let server = self.lagging.expect("a server lags");
+        let wanted = self.link(server, peer);
+        let is_from_peer = |input: &Event| matches!(input, Event::Peer(ZabEvent::Packet { link, .. }) if *link == wanted);
+
+        let (from_peer, others) = self.backlog.drain(..).partition(is_from_peer);
+        self.backlog = others;
+        for input in from_peer {
+            self.input(server, input);
+        }
+    }
+
     /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it
     /// from.
     pub(crate) fn checkpoint(&mut self, id: i64) {

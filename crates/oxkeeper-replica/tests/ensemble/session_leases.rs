@@ -256,7 +256,11 @@ fn a_learner_that_leaves_its_link_unread_keeps_the_sessions_alive() {
             c.legacy = legacy.to_vec();
         });
         let c = &mut cluster;
+
+        // Server 1 becomes the master, and the others can commit an expiry without it.
         c.kill(2);
+        wait(c, 3 * TICK);
+        c.start(2);
         wait(c, 3 * TICK);
         let mut client = Pinger::new(c, server, TICK);
 
@@ -264,6 +268,7 @@ fn a_learner_that_leaves_its_link_unread_keeps_the_sessions_alive() {
         c.sent.clear();
         for _ in 0..15 {
             client.run(c, TICK);
+            c.deliver_backlog_from(4);
             leave_unread(c, 1, 3);
         }
 
