@@ -168,8 +168,10 @@ impl Clients {
                 cx.out.close(request.conn, CloseReason::SessionMoved);
                 return None;
             }
+            // A new leader has forgotten the session's owner, so the connection counts too.
             (OpCode::CloseSession, Err(ErrorCode::SessionMoved))
-                if self.sessions.fences_close(request.session, request.xid) =>
+                if self.sessions.fences_close(request.session, request.xid)
+                    || self.sessions.is_ending(request.conn) =>
             {
                 cx.out.close(request.conn, CloseReason::SessionMoved);
                 return None;

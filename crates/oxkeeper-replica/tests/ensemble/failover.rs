@@ -406,6 +406,28 @@ fn new_leader_whose_own_hold_times_out_still_knows_the_sessions() {
 }
 
 #[test]
+fn new_leader_drops_a_held_close_whose_earlier_write_it_has_given_up() {
+    let (mut c, leader) = keeping(3, 0, |c, _| c.options.session_timeout_max = Millis(4000));
+    let (conn, session, _) = c.session(2);
+    c.run_until("delivery", Cluster::is_idle);
+
+    c.frozen = Some(1);
+    write(&mut c, 2, conn, 1);
+    c.kill(leader);
+    c.run_until("the hold", |c| c.mode(2) == Mode::Looking);
+    c.send(2, conn, 2, CLOSE, |_| {});
+
+    // A quarter of its timeout has passed, and the hold goes on.
+    c.run_until("the close", |c| c.got(2, conn).contains(&Got::Closed));
+    c.frozen = None;
+    all_serve(&mut c);
+
+    assert_eq!(writes(&mut c, 2), 0);
+    assert_eq!(c.leader(), Some(2));
+    assert!(c.servers[&2].state.tree.sessions().contains(session));
+}
+
+#[test]
 fn server_that_is_cut_off_lets_its_clients_go_within_sync_limit() {
     for is_leader in [false, true] {
         let (mut c, leader) = keeping(3, 0, |c, _| c.options.session_timeout_min = Millis(60_000));
