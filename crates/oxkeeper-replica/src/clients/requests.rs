@@ -168,7 +168,8 @@ impl Clients {
                 cx.out.close(request.conn, CloseReason::SessionMoved);
                 return None;
             }
-            // A new leader has forgotten the session's owner, so the connection counts too.
+            // A new leader does not know that the session's owner has ended, so check the
+            // connection too.
             (OpCode::CloseSession, Err(ErrorCode::SessionMoved))
                 if self.sessions.fences_close(request.session, request.xid)
                     || self.sessions.is_ending(request.conn) =>

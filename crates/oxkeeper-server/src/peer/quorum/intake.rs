@@ -111,7 +111,7 @@ impl Intake {
                 // Behind a larger one, the learner's own queue may hold more.
                 has_small_pile = (1..=BUFFER_BYTES_MIN).contains(&piled_up);
 
-                // At the disk's pace, the rest would keep clients on a server without a leader.
+                // Reading the rest first would keep clients on a server that has lost its leader.
                 if !self.link.is_open() {
                     let ended = &mut lock(&self.decoder).ended;
                     return ended.get_or_insert(EndReason::Broken.into()).to_string();

@@ -112,7 +112,7 @@ impl PeerLink {
         }
     }
 
-    /// Whether this server has not shut the link down, as it does after a failed write.
+    /// False once this server has shut the link down, for example after a failed write.
     pub(crate) fn is_open(&self) -> bool {
         !self.is_shut_down.load(Relaxed)
     }
