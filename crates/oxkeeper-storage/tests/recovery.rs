@@ -732,6 +732,22 @@ fn with_a_leaders_snapshot() -> (Server, Persister, Tree) {
 }
 
 #[test]
+fn an_installation_does_not_sync_for_each_file_that_it_removes() {
+    let calls_with = |snapshots: &[i64]| {
+        let server = Server::with_history(1..=20, snapshots);
+        let Recovered { mut tree, .. } = Server::with_history(1..=30, &[]).recover().unwrap();
+        let mut persister = server.persister(Zxid(20));
+        let files = server.snapshots().len() + server.logs().len();
+
+        let before = server.disk.calls();
+        server.install(&mut persister, &mut tree).unwrap();
+        assert_eq!((server.snapshots(), server.logs()), (vec![30], vec![]));
+        server.disk.calls() - before - files as u64
+    };
+    assert_eq!(calls_with(&[2, 4, 6, 8, 10, 12, 18]), calls_with(&[12, 18]));
+}
+
+#[test]
 fn cannot_truncate_below_an_installed_snapshot() {
     // No remaining snapshot and log can rebuild an earlier state.
     let (server, mut persister, mut tree) = with_a_leaders_snapshot();

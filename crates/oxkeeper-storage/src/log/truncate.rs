@@ -207,9 +207,13 @@ pub fn remove_history_before(
     zxid: Zxid,
 ) -> StorageResult<Vec<PathBuf>> {
     let paths = history_before(disk, dirs, zxid)?;
-    paths
-        .iter()
-        .try_for_each(|path| remove_durably(disk, path.parent().unwrap_or(&dirs.logs), path))?;
+
+    // Without autopurge there can be thousands, so each directory is synced only once.
+    for in_one_dir in paths.chunk_by(|a, b| a.parent() == b.parent()) {
+        let (last, earlier) = in_one_dir.split_last().expect("chunks are not empty");
+        earlier.iter().try_for_each(|path| remove(disk, path))?;
+        remove_durably(disk, last.parent().unwrap_or(&dirs.logs), last)?;
+    }
     Ok(paths)
 }
 
@@ -236,16 +240,19 @@ pub(crate) fn remove_if_present(disk: &dyn Disk, dir: &Path, name: &str) -> Stor
     }
 }
 
-/// Removes a file and syncs its directory. The file may be missing, because `oxkeeper cleanup` can
-/// run concurrently.
-pub fn remove_durably(disk: &dyn Disk, dir: &Path, path: &Path) -> StorageResult<()> {
+/// The file may be missing, because `oxkeeper cleanup` can run concurrently.
+fn remove(disk: &dyn Disk, path: &Path) -> StorageResult<()> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(StorageError::io("remove", path, error));
+            Err(StorageError::io("remove", path, error))
         }
-        _ => {}
+        _ => Ok(()),
     }
+}
 
+/// Removes a file, if it exists, and syncs its directory.
+pub fn remove_durably(disk: &dyn Disk, dir: &Path, path: &Path) -> StorageResult<()> {
+    remove(disk, path)?;
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))
 }
