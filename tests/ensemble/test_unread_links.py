@@ -15,11 +15,15 @@ SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=
 TIMEOUT_S = 6
 
 
-def start(scope, layout, *settings, **options):
+# Of 100 kB each. Together they exceed the memory for writes of a server with 64 MiB.
+WRITES = 400
+
+
+def start(scope, layout, *settings, limit_mib=64, **options):
     cluster = Cluster(scope).configure(layout, *SETTINGS, *settings, sync_delay=0, **options)
     for server, kind in zip(cluster.servers, layout + options.get("observer_kind", "")):
         if kind == "o":
-            server.configure("memoryLimitInMb=64")
+            server.configure(f"memoryLimitInMb={limit_mib}")
     return cluster.start()
 
 
@@ -29,7 +33,7 @@ def check_session_survives(stalled, owners_server, writers_server, beside=lambda
     writer.create("/value")
 
     def write():
-        for _ in range(300):
+        for _ in range(WRITES):
             equal(writer.one(wire.set_data("/value", bytes(100_000))), 0)
 
     owner = owners_server.client(timeout_ms=TIMEOUT_S * 1000)
@@ -58,6 +62,22 @@ def check_session_survives(stalled, owners_server, writers_server, beside=lambda
     writer.sync()
     assert writer.exists("/lock")
     return were_held_up
+
+
+@pytest.mark.parametrize("observers", [0, 1], ids=["follower", "observer"])
+def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope, observers):
+    servers = start(scope, "ooj", limit_mib=256, observers=observers)
+    stalled, leader = servers[-1 if observers else 0], servers[2]
+    client, writer = (server.client(timeout_ms=600_000) for server in (stalled, leader))
+    writer.create("/value")
+
+    stalled.set_sync_delay(600)
+    for _ in range(850):
+        equal(writer.one(wire.set_data("/value", bytes(100_000))), 0)
+    writer.create("/last")
+
+    wait("the last write to arrive", lambda: client.exists("/last"))
+    client.create("/own", "x" * 100_000)
 
 
 def test_on_a_zookeeper_follower_of_a_stalled_leader(scope):
@@ -91,7 +111,7 @@ def test_a_stalled_follower_sends_its_clients_away_once_zookeeper_is_gone(scope)
     writer.create("/value")
 
     follower.set_sync_delay(600)
-    for _ in range(300):
+    for _ in range(WRITES):
         writer.call(wire.set_data("/value", bytes(100_000)))
     assert reader.exists("/")
     leader.stop()

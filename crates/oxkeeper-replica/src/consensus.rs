@@ -146,6 +146,13 @@ impl Consensus {
             .is_some_and(|version| flags.any_in(*version))
     }
 
+    /// Whether this server's own leader or observer master runs ZooKeeper.
+    #[inline]
+    pub(crate) fn follows_zookeeper(&self) -> bool {
+        let link = self.zab.leader_link();
+        link.is_some_and(|link| !self.supports(link, FAILOVER))
+    }
+
     /// Whether the peer on `link` runs release 0.1.2, or relays a leader that does.
     pub(crate) fn has_only_long_leases(&self, link: LinkId) -> bool {
         self.supports(link, LEASES) && !self.supports(link, SESSION_LEASES)

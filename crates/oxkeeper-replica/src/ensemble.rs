@@ -128,6 +128,11 @@ impl Ensemble {
     }
 
     #[inline]
+    pub(crate) fn follows_zookeeper(&self) -> bool {
+        self.consensus.follows_zookeeper()
+    }
+
+    #[inline]
     pub(crate) fn upstream(&self) -> Option<Upstream> {
         self.consensus
             .upstream(self.has_rejoined && !self.failover.are_moves_logged())

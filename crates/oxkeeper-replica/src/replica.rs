@@ -273,6 +273,7 @@ impl Replica {
             transactions: in_flight.txn,
             held: clients.suspended_bytes() + clients.held().learner_bytes(),
             history: zab.map_or(0, |zab| zab.history_bytes()),
+            follows_zookeeper: (self.ensemble.as_ref()).is_some_and(Ensemble::follows_zookeeper),
         }
     }
 

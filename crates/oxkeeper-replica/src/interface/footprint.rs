@@ -24,7 +24,7 @@ const PART_BYTES_MIN: usize = 18;
 
 /// What a single operation with a body of this size counts for.
 #[inline]
-pub(crate) fn weight(body_bytes: usize) -> usize {
+pub fn weight(body_bytes: usize) -> usize {
     body_bytes + OVERHEAD_BYTES
 }
 
@@ -120,6 +120,8 @@ pub struct Footprint {
     pub held: usize,
     /// The encoded transactions that Zab keeps for learners, including those in flight.
     pub history: usize,
+    /// Its transactions come from a ZooKeeper leader or observer master.
+    pub follows_zookeeper: bool,
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::Backlog;
-use crate::shared::memory::{Account, MemoryState, Reservation};
+use crate::shared::memory::{Account, MemoryState, Reservation, Use};
 use crate::shared::write_queue::{CommitWindow, Round};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::Footprint;
@@ -49,8 +49,16 @@ impl InFlight {
 
         // The disk's queue and Zab's history share the encoded transactions.
         let encoded = held.transactions.max(disk.bytes());
-        self.writes
-            .resize(held.own_requests + held.transactions + encoded + held.held);
+        let others = held.own_requests + held.transactions + held.held;
+        self.writes.resize(others + encoded);
         self.history.resize(held.history.saturating_sub(encoded));
+
+        // What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and
+        // commits. An Oxkeeper leader leaves it in its log, where a snapshot can replace it.
+        disk.extend_to(if held.follows_zookeeper {
+            core.memory.room(Use::Writes).saturating_sub(others as u64)
+        } else {
+            0
+        });
     }
 }

@@ -9,8 +9,12 @@ use crate::shared::space::SpaceState;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::Instant;
+use oxkeeper_replica::internal::weight;
 use oxkeeper_types::persist::Persist;
 use std::collections::VecDeque;
+
+/// The capacity for arrivals that remains after a backlog.
+const ARRIVALS_KEPT: usize = 1024;
 
 pub enum DiskRequest {
     Persist(Persist),
@@ -19,10 +23,10 @@ pub enum DiskRequest {
 }
 
 /// The disk thread's input. It never blocks the core, which must keep handling timers and disk
-/// results, so the bound is upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server
-/// reads neither client writes nor its leader ([`crate::shared::history::Backlog`]). Requests that
-/// were already on their way to the core come on top. An ensemble member whose disk does not
-/// respond for `syncLimit` also gives up its role, and then receives nothing.
+/// results, so the bound is upstream: while the [`crate::shared::history::Backlog`] is full, the
+/// server reads neither client writes nor its leader. Requests that were already on their way to
+/// the core come on top. A voter whose disk does not respond for `syncLimit` also gives up its role,
+/// and then receives nothing.
 #[derive(Default)]
 pub struct DiskQueue {
     waiting: Mutex<Waiting>,
@@ -34,7 +38,7 @@ pub struct DiskQueue {
 
 #[derive(Default)]
 struct Waiting {
-    requests: Vec<DiskRequest>,
+    requests: VecDeque<DiskRequest>,
     /// When each `put` happened, and how many of its requests still wait.
     arrivals: VecDeque<(Instant, usize)>,
     stopped: bool,
@@ -73,6 +77,14 @@ pub(super) fn bytes(request: &Persist) -> usize {
     }
 }
 
+/// What a request adds to the backlog.
+pub(super) fn backlog_bytes(request: &Persist) -> usize {
+    match request {
+        Persist::Append { txn, .. } => weight(txn.len()),
+        _ => 0,
+    }
+}
+
 /// Whether a request only continues the log.
 pub(super) fn is_logging(request: &Persist) -> bool {
     matches!(request, Persist::Append { .. } | Persist::RollLog)
@@ -97,9 +109,9 @@ impl DiskQueue {
             return;
         }
 
-        let total = requests.iter().map(bytes).sum();
-        self.history.backlog.grow(total);
-        self.space.on_queued(total);
+        let backlog = &self.history.backlog;
+        backlog.grow(requests.iter().map(backlog_bytes).sum());
+        self.space.on_queued(requests.iter().map(bytes).sum());
 
         let mut waiting = lock(&self.waiting);
         if waiting.awaited > 0 && !requests.iter().all(is_logging) {
@@ -229,10 +241,10 @@ impl DiskQueue {
 
         waiting.measure(batch_max, metrics);
         if waiting.requests.len() <= batch_max {
-            return Some(std::mem::take(&mut waiting.requests));
+            waiting.arrivals.shrink_to(ARRIVALS_KEPT);
+            return Some(std::mem::take(&mut waiting.requests).into());
         }
-        let rest = waiting.requests.split_off(batch_max);
-        Some(std::mem::replace(&mut waiting.requests, rest))
+        Some(waiting.requests.drain(..batch_max).collect())
     }
 }
 

@@ -11,7 +11,7 @@ pub use crate::legacy::startup::{EXIT_DISK_FAILED, EXIT_TRUNCATE_FAILED};
 
 pub use super::disk_queue::{DiskQueue, DiskRequest};
 
-use super::disk_queue::{bytes, is_logging};
+use super::disk_queue::{backlog_bytes, bytes, is_logging};
 use super::group_commit::{GroupCommit, Synced};
 use super::history_file;
 use super::metadata_thread::{self, MetadataQueue};
@@ -315,7 +315,8 @@ impl DiskThread {
             self.server.history.backlog.time_sync(total, millis);
         }
 
-        self.server.history.backlog.on_synced(total);
+        let backlog = &self.server.history.backlog;
+        backlog.on_synced(batch.iter().map(backlog_bytes).sum());
         self.queue.space.on_written(total);
 
         let queued = self.queue.len();

@@ -17,6 +17,8 @@ pub struct Backlog {
     bytes_max: AtomicUsize,
     /// The limit while memory is plentiful.
     for_window: AtomicUsize,
+    /// What it may hold before the limit begins to count.
+    spare: AtomicUsize,
     /// What this server's clients may add although it is full.
     credit: AtomicUsize,
     sync_latency: Mutex<SyncLatency>,
@@ -30,6 +32,7 @@ impl Default for Backlog {
             bytes: AtomicUsize::new(0),
             bytes_max: AtomicUsize::new(DISK_BYTES_MAX),
             for_window: AtomicUsize::new(0),
+            spare: AtomicUsize::new(0),
             credit: AtomicUsize::new(0),
             sync_latency: Mutex::default(),
             sync_ms: AtomicUsize::new(0),
@@ -74,7 +77,7 @@ impl Backlog {
     /// What may be added before it is full.
     #[inline]
     pub(crate) fn room(&self) -> usize {
-        self.max().saturating_sub(self.bytes())
+        (self.max() + self.spare.load(Relaxed)).saturating_sub(self.bytes())
     }
 
     #[inline]
@@ -84,12 +87,12 @@ impl Backlog {
 
     /// Whether producers must pause.
     pub fn is_full(&self) -> bool {
-        self.bytes.load(Relaxed) >= self.max()
+        self.beyond_spare() >= self.max()
     }
 
     /// Whether producers have continued although it was full.
     pub(crate) fn is_overrun(&self) -> bool {
-        self.bytes.load(Relaxed) >= self.overrun_bytes()
+        self.beyond_spare() >= self.overrun_bytes()
     }
 
     pub(crate) fn overrun_bytes(&self) -> usize {
@@ -97,7 +100,11 @@ impl Backlog {
     }
 
     pub(crate) fn needed_pause(&self) -> WritePause {
-        pause_for(self.bytes.load(Relaxed), self.max())
+        pause_for(self.beyond_spare(), self.max())
+    }
+
+    fn beyond_spare(&self) -> usize {
+        self.bytes().saturating_sub(self.spare.load(Relaxed))
     }
 
     fn max(&self) -> usize {
@@ -115,6 +122,14 @@ impl Backlog {
     #[inline]
     pub(crate) fn fit_window(&self, window: usize) {
         self.for_window.store(2 * window, Relaxed);
+    }
+
+    /// Lets it take up to `bytes` in all, if that is more than its limit allows.
+    #[inline]
+    pub(crate) fn extend_to(&self, bytes: u64) {
+        let bytes = bytes.min(isize::MAX as u64) as usize;
+        self.spare
+            .store(bytes.saturating_sub(self.overrun_bytes()), Relaxed);
     }
 
     pub(crate) fn limit(&self, bytes: usize) {
@@ -140,5 +155,24 @@ mod tests {
 
         backlog.on_submitted(500);
         assert_eq!(backlog.room_for_clients(), 0);
+    }
+
+    #[test]
+    fn an_extension_moves_every_threshold() {
+        let backlog = Backlog::default();
+        let state = || (backlog.needed_pause(), backlog.room(), backlog.is_overrun());
+        backlog.limit(1000);
+        backlog.extend_to(10_000);
+
+        backlog.grow(8000);
+        assert_eq!(state(), (WritePause::None, 1000, false));
+        backlog.grow(1000);
+        assert_eq!(state(), (WritePause::All, 0, false));
+        backlog.grow(1000);
+        assert_eq!(state(), (WritePause::All, 0, true));
+
+        backlog.shrink(8000);
+        backlog.extend_to(0);
+        assert_eq!(state(), (WritePause::All, 0, true));
     }
 }

@@ -11,9 +11,6 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Zxid;
 use std::collections::VecDeque;
 
-/// A larger transaction is copied, or it would keep a receive buffer alive that is up to half unused.
-const SHARED_BYTES_MAX: usize = 16 << 10;
-
 #[derive(Default)]
 pub(super) struct Uncommitted {
     /// With the memory that each takes, oldest first.
@@ -24,12 +21,13 @@ pub(super) struct Uncommitted {
 impl Uncommitted {
     /// Counts a packet from the leader. Returns false if there is no memory for it.
     pub(super) fn admit(&mut self, packet: &mut Packet, memory: &MemoryState) -> bool {
+        // Transactions can fill the memory here, so none may keep its receive buffer alive.
+        if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
+            *txn = Bytes::copy_from_slice(txn);
+        }
+
         match packet {
             Packet::Proposal { zxid, txn } => {
-                if txn.len() > SHARED_BYTES_MAX {
-                    *txn = Bytes::copy_from_slice(txn);
-                }
-
                 let bytes = held_bytes(txn);
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
