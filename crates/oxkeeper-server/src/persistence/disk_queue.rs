@@ -13,8 +13,8 @@ use oxkeeper_replica::internal::weight;
 use oxkeeper_types::persist::Persist;
 use std::collections::VecDeque;
 
-/// The capacity for arrivals that remains after a backlog.
-const ARRIVALS_KEPT: usize = 1024;
+/// The entries for which the queue keeps memory once it is empty.
+const CAPACITY_KEPT: usize = 1024;
 
 pub enum DiskRequest {
     Persist(Persist),
@@ -240,11 +240,14 @@ impl DiskQueue {
         }
 
         waiting.measure(batch_max, metrics);
-        if waiting.requests.len() <= batch_max {
-            waiting.arrivals.shrink_to(ARRIVALS_KEPT);
-            return Some(std::mem::take(&mut waiting.requests).into());
+        let count = waiting.requests.len().min(batch_max);
+        let batch = waiting.requests.drain(..count).collect();
+
+        if waiting.requests.is_empty() {
+            waiting.requests.shrink_to(CAPACITY_KEPT);
+            waiting.arrivals.shrink_to(CAPACITY_KEPT);
         }
-        Some(waiting.requests.drain(..batch_max).collect())
+        Some(batch)
     }
 }
 
