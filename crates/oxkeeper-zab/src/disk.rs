@@ -110,6 +110,12 @@ impl Disk {
         self.replacements > 0
     }
 
+    /// Whether an append is pending.
+    pub(crate) fn is_logging(&self) -> bool {
+        let is_append = |(_, request): &(_, Request)| matches!(request, Request::Append(_));
+        self.outstanding.iter().any(is_append)
+    }
+
     /// Completes the appends up to `through`, and calls `each` for those of `generation`, in order.
     pub(crate) fn logged(
         &mut self,

@@ -73,6 +73,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-zab --lib",
         &[
+            "backlog-wins-election",
             "cut-at-an-epoch",
             "dead-leader-elected",
             "elects-while-cutting",

@@ -157,6 +157,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
     },
     Mutant {
+        name: "backlog-wins-election",
+        what: "a voter joins an election while its log has a backlog",
+        like: "",
+        edits: &[(
+            "zab/src/zab/roles.rs",
+            "!self.core.disk.is_logging()",
+            "{ self.core.disk.is_logging(); true }",
+        )],
+    },
+    Mutant {
         name: "slow-diff-repeats",
         what: "a DIFF that outlasts initLimit gets no more time at the next attempt",
         like: "",

@@ -895,6 +895,20 @@ fn hung_disk_ends_follower_role() {
 }
 
 #[test]
+fn voter_finishes_its_log_before_it_votes() {
+    let mut f = Bench::following(1, 3);
+    f.packet(9, proposal(2, 1));
+    let round = f.zab.report().election_round;
+
+    f.closed(9);
+    f.pass(5_000);
+    assert_eq!(f.zab.report().election_round, round);
+
+    f.disk_once();
+    assert!(f.zab.report().election_round > round);
+}
+
+#[test]
 fn observer_serves_while_its_disk_hangs() {
     let mut f = Bench::following(4, 3);
     f.packet(

@@ -37,7 +37,7 @@ impl Zab {
                     .logged(through, core.generation, |zxid| logged.push(zxid));
 
                 match &mut self.role {
-                    Role::Looking(_) => {}
+                    Role::Looking(_) => self.begin_election(now, out),
                     Role::Leading(leader) => {
                         let verdict = leader.on_logged(core, logged, out);
                         self.settle(now, verdict, out);

@@ -62,7 +62,7 @@ impl Zab {
     fn follow_successor(&mut self, now: Millis, leader: ServerId, out: &mut Vec<Output>) {
         let may_skip_election =
             self.core.quorums().is_voter(leader) && !self.core.health.is_degraded();
-        if !may_skip_election || !self.is_ready_to_look() {
+        if !may_skip_election || !self.can_take_role() {
             return self.begin_election(now, out);
         }
 
@@ -141,8 +141,14 @@ impl Zab {
 
     /// The vote is unknown while the history is being replaced or the degraded marker removed. A
     /// server with a hung disk can neither lead nor follow.
-    pub(super) fn is_ready_to_look(&self) -> bool {
+    fn can_take_role(&self) -> bool {
         !self.is_replacing_history() && !self.core.disk.is_silent()
+    }
+
+    /// A voter first finishes its log, as in ZooKeeper. If it were elected with a backlog, the new
+    /// epoch would wait behind that, although the others may be a quorum.
+    pub(super) fn is_ready_to_look(&self) -> bool {
+        self.can_take_role() && (self.core.election.observes() || !self.core.disk.is_logging())
     }
 
     /// Starts the election if it is due and this server is ready.
