@@ -128,8 +128,9 @@ impl Ensemble {
     }
 
     #[inline]
-    pub(crate) fn follows_zookeeper(&self) -> bool {
-        self.consensus.follows_zookeeper()
+    pub(crate) fn zookeeper_sync_limit(&self) -> Option<Millis> {
+        let follows_zookeeper = self.consensus.follows_zookeeper();
+        follows_zookeeper.then(|| self.failover.sync_time())
     }
 
     #[inline]

@@ -266,14 +266,14 @@ impl Replica {
             clients, flight, ..
         } = &self.service;
         let in_flight = flight.weights();
-        let zab = self.ensemble.as_ref().map(Ensemble::zab);
+        let ensemble = self.ensemble.as_ref();
 
         Footprint {
             own_requests: in_flight.own_request + clients.unfinished_weight(),
             transactions: in_flight.txn,
             held: clients.suspended_bytes() + clients.held().learner_bytes(),
-            history: zab.map_or(0, |zab| zab.history_bytes()),
-            follows_zookeeper: (self.ensemble.as_ref()).is_some_and(Ensemble::follows_zookeeper),
+            history: ensemble.map_or(0, |ensemble| ensemble.zab().history_bytes()),
+            zookeeper_sync_limit: ensemble.and_then(Ensemble::zookeeper_sync_limit),
         }
     }
 

@@ -1,7 +1,7 @@
 //! What a replica holds in memory besides the tree, for the I/O layer's flow control.
 
 use oxkeeper_proto::txn::Txn;
-use oxkeeper_types::{Id, OpCode};
+use oxkeeper_types::{Id, Millis, OpCode};
 
 /// The memory of a request, a transaction or a part of a multi, apart from its body.
 const OVERHEAD_BYTES: usize = 256;
@@ -120,8 +120,8 @@ pub struct Footprint {
     pub held: usize,
     /// The encoded transactions that Zab keeps for learners, including those in flight.
     pub history: usize,
-    /// Its transactions come from a ZooKeeper leader or observer master.
-    pub follows_zookeeper: bool,
+    /// `syncLimit`, if its transactions come from a ZooKeeper leader or observer master.
+    pub zookeeper_sync_limit: Option<Millis>,
 }
 
 #[cfg(test)]

@@ -55,10 +55,11 @@ impl InFlight {
 
         // What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and
         // commits. An Oxkeeper leader leaves it in its log, where a snapshot can replace it.
-        disk.extend_to(if held.follows_zookeeper {
-            core.memory.room(Use::Writes).saturating_sub(others as u64)
-        } else {
-            0
-        });
+        disk.extend_to(held.zookeeper_sync_limit.map_or(0, |sync_limit| {
+            // ZooKeeper drops a follower whose ACK takes `syncLimit` from when it could send.
+            let in_time = disk.loggable_within(Millis(sync_limit.0 / 2));
+            let in_memory = core.memory.room(Use::Writes).saturating_sub(others as u64);
+            in_time.min(in_memory)
+        }));
     }
 }

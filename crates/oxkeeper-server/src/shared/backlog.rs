@@ -7,6 +7,8 @@ use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::internal::WritePause;
+use oxkeeper_storage::log::writer::UNSYNCED_BYTES_MAX;
+use oxkeeper_types::Millis;
 use oxkeeper_types::limits::DISK_BYTES_MAX;
 
 /// Bytes waiting to be logged, counted from when a request is read. Producers check it for
@@ -24,6 +26,8 @@ pub struct Backlog {
     sync_latency: Mutex<SyncLatency>,
     /// Its last estimate.
     pub(crate) sync_ms: AtomicUsize,
+    /// How long the last sync took, including its writes.
+    last_sync_ms: AtomicUsize,
 }
 
 impl Default for Backlog {
@@ -36,6 +40,7 @@ impl Default for Backlog {
             credit: AtomicUsize::new(0),
             sync_latency: Mutex::default(),
             sync_ms: AtomicUsize::new(0),
+            last_sync_ms: AtomicUsize::new(0),
         }
     }
 }
@@ -72,6 +77,15 @@ impl Backlog {
     pub(crate) fn time_sync(&self, bytes: usize, ms: u64) {
         let latency_ms = lock(&self.sync_latency).on_sync(bytes as u64, ms);
         self.sync_ms.store(latency_ms as usize, Relaxed);
+        self.last_sync_ms.store(ms as usize, Relaxed);
+    }
+
+    /// The bytes that full syncs would log in `time`, if each took as long as the last one. A sync
+    /// in progress does not count, because a disk that has stalled is usually fast afterwards.
+    pub(crate) fn loggable_within(&self, time: Millis) -> u64 {
+        let per_sync = self.batch_bytes_max().min(UNSYNCED_BYTES_MAX) as u64;
+        let sync_ms = self.last_sync_ms.load(Relaxed).max(1) as u64;
+        per_sync.saturating_mul(time.0 as u64) / sync_ms
     }
 
     /// What may be added before it is full.
@@ -155,6 +169,19 @@ mod tests {
 
         backlog.on_submitted(500);
         assert_eq!(backlog.room_for_clients(), 0);
+    }
+
+    #[test]
+    fn slow_syncs_and_small_batches_log_less() {
+        let backlog = Backlog::default();
+        let in_5_s = || backlog.loggable_within(Millis(5000)) >> 20;
+
+        backlog.time_sync(100, 500);
+        assert_eq!(in_5_s(), 120);
+        backlog.limit(1 << 20);
+        assert_eq!(in_5_s(), 20);
+        backlog.time_sync(100, 0);
+        assert_eq!(in_5_s(), 10_000);
     }
 
     #[test]
