@@ -652,8 +652,10 @@ fn new_role_does_not_ack_old_appends() {
     // ZOOKEEPER-4541, 4712 (BG010, the disk thread of a server that was stopped goes on)
     let mut f = Bench::following(1, 3);
     f.packet(9, proposal(2, 1));
-    assert_eq!(f.closed(9), ["looking"]);
-    f.elect(3);
+    // Unlike an election, a transfer does not wait for the log.
+    f.step(Event::SwitchLeader {
+        leader: ServerId(3),
+    });
     f.step(Event::LeaderConnected { link: LinkId(10) });
     assert!(
         f.disk().is_empty(),

@@ -106,6 +106,7 @@ fn removed_server_follows_without_vote() {
     assert!(f.pass(20).is_empty());
     assert_eq!(f.zab.report().voters, [2, 3].map(ServerId).into());
     f.closed(9);
+    f.disk();
     f.find_leader(3);
     assert_eq!(
         f.zab.report().standing,

@@ -116,8 +116,9 @@ fn leader_steps_down_until_hung_disk_recovers() {
     );
 
     assert_eq!(l.disk_once(), ["tell DiskAnswers"]);
-    assert_eq!(l.zab.report().election_round, round + 1);
+    assert_eq!(l.zab.report().election_round, round);
     l.disk();
+    assert_eq!(l.zab.report().election_round, round + 1);
     assert_eq!(l.zab.last_logged(), z(2, 10), "nothing of it is lost");
 
     // A disk that keeps completing requests does not end the role.
