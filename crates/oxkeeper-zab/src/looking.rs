@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, ServerId};
 
@@ -13,8 +14,7 @@ use crate::output::{LinkEnd, Output};
 #[derive(Clone, Debug)]
 pub(crate) struct Looking {
     pub since: Millis,
-    /// `Some` until the election starts: not before this time, and not while the history is being
-    /// replaced.
+    /// `Some` until the election starts: not before this time, and not until the disk is ready.
     pub begins: Option<Millis>,
     /// When the election restarts with all candidates, see [`crate::failed_leaders`].
     pub exclusion_ends: Option<Millis>,
@@ -27,6 +27,9 @@ pub(crate) struct Looking {
     pub strays: BTreeSet<ServerId>,
     /// The leader of each voter whose last notification named one.
     pub leaders: BTreeMap<ServerId, ServerId>,
+    /// Each voter's last vote before the election starts. ZooKeeper does not respond to a worse
+    /// vote in the same round, and repeats its own ever more rarely.
+    pub early_votes: BTreeMap<ServerId, Notification>,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +47,7 @@ impl Looking {
             early: BTreeMap::new(),
             strays: BTreeSet::new(),
             leaders: BTreeMap::new(),
+            early_votes: BTreeMap::new(),
         }
     }
 

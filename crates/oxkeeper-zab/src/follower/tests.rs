@@ -911,6 +911,28 @@ fn voter_finishes_its_log_before_it_votes() {
 }
 
 #[test]
+fn vote_that_arrives_before_the_log_is_finished_counts() {
+    for (is_connected, leader) in [(true, Some(ServerId(2))), (false, None)] {
+        let mut f = Bench::following(1, 3);
+        f.packet(9, proposal(2, 1));
+        f.closed(9);
+
+        let round = f.zab.report().election_round + 1;
+        f.step(heard(2, note(PeerState::Looking, 2, z(2, 1), round, 2)));
+        if !is_connected {
+            f.step(Event::ElectionLink {
+                peer: ServerId(2),
+                up: false,
+            });
+        }
+
+        f.disk();
+        f.pass(200);
+        assert_eq!(f.zab.report().leader, leader);
+    }
+}
+
+#[test]
 fn observer_serves_while_its_disk_hangs() {
     let mut f = Bench::following(4, 3);
     f.packet(

@@ -71,6 +71,9 @@ impl Zab {
     ) {
         if !is_up {
             self.core.probers.remove(&peer);
+            if let Role::Looking(looking) = &mut self.role {
+                looking.early_votes.remove(&peer);
+            }
         } else if matches!(&self.role, Role::Following(follower) if follower.is_probing(peer)) {
             // A probe is dropped without a connection, and the voters that did get theirs are
             // leaving already.
@@ -126,6 +129,14 @@ impl Zab {
         };
         if sender.is_probing() {
             self.core.probers.insert(from);
+        } else if let Role::Looking(looking) = &mut self.role
+            && looking.begins.is_some()
+        {
+            if sender.is_voter && sender.is_looking() {
+                looking.early_votes.insert(from, notification.clone());
+            } else {
+                looking.early_votes.remove(&from);
+            }
         }
 
         let elected = self

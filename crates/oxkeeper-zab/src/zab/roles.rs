@@ -162,6 +162,7 @@ impl Zab {
             return;
         }
         looking.begins = None;
+        let early_votes = std::mem::take(&mut looking.early_votes);
 
         // The first attempt excludes the candidates that have failed repeatedly. If it elects no
         // leader in time, the second admits them all.
@@ -189,6 +190,10 @@ impl Zab {
         // An ensemble of one has decided already.
         let elected = self.core.election.on_tick(now, out);
         self.on_elected(now, elected, out);
+
+        for (voter, vote) in early_votes {
+            self.on_notification(now, voter, vote, out);
+        }
     }
 
     /// Takes up the role that the election has assigned, if it has ended. A leader takes over the
