@@ -73,6 +73,10 @@ impl Consensus {
         )
     }
 
+    pub(crate) fn is_observer(&self) -> bool {
+        matches!(self.role, RoleChange::Observing { .. })
+    }
+
     /// Whether the server has finished synchronising, so that its tree holds only committed
     /// transactions.
     pub(crate) fn is_synced(&self) -> bool {

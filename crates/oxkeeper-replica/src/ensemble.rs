@@ -128,9 +128,21 @@ impl Ensemble {
     }
 
     #[inline]
-    pub(crate) fn zookeeper_sync_limit(&self) -> Option<Millis> {
-        let follows_zookeeper = self.consensus.follows_zookeeper();
-        follows_zookeeper.then(|| self.failover.sync_time())
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.consensus.is_learner() && !self.is_synced()
+    }
+
+    /// ZooKeeper drops a follower whose ACK takes `syncLimit` from when it could send the proposal.
+    /// It expects none of an observer.
+    #[inline]
+    pub(crate) fn zookeeper_patience(&self) -> Option<Millis> {
+        if !self.consensus.follows_zookeeper() {
+            None
+        } else if self.consensus.is_observer() {
+            Some(Millis(i64::MAX))
+        } else {
+            Some(self.failover.sync_time())
+        }
     }
 
     #[inline]

@@ -273,7 +273,8 @@ impl Replica {
             transactions: in_flight.txn,
             held: clients.suspended_bytes() + clients.held().learner_bytes(),
             history: ensemble.map_or(0, |ensemble| ensemble.zab().history_bytes()),
-            zookeeper_sync_limit: ensemble.and_then(Ensemble::zookeeper_sync_limit),
+            is_catching_up: ensemble.is_some_and(Ensemble::is_catching_up),
+            zookeeper_patience: ensemble.and_then(Ensemble::zookeeper_patience),
         }
     }
 

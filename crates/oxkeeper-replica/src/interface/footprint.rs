@@ -120,8 +120,10 @@ pub struct Footprint {
     pub held: usize,
     /// The encoded transactions that Zab keeps for learners, including those in flight.
     pub history: usize,
-    /// `syncLimit`, if its transactions come from a ZooKeeper leader or observer master.
-    pub zookeeper_sync_limit: Option<Millis>,
+    /// It is a learner that has yet to get UPTODATE.
+    pub is_catching_up: bool,
+    /// How long its leader or observer master waits for its log, if that runs ZooKeeper.
+    pub zookeeper_patience: Option<Millis>,
 }
 
 #[cfg(test)]

@@ -49,17 +49,49 @@ impl InFlight {
 
         // The disk's queue and Zab's history share the encoded transactions.
         let encoded = held.transactions.max(disk.bytes());
-        let others = held.own_requests + held.transactions + held.held;
+        let others = held.own_requests + unreserved_transactions(&core.memory, held) + held.held;
         self.writes.resize(others + encoded);
         self.history.resize(held.history.saturating_sub(encoded));
 
         // What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and
         // commits. An Oxkeeper leader leaves it in its log, where a snapshot can replace it.
-        disk.extend_to(held.zookeeper_sync_limit.map_or(0, |sync_limit| {
-            // ZooKeeper drops a follower whose ACK takes `syncLimit` from when it could send.
-            let in_time = disk.loggable_within(Millis(sync_limit.0 / 2));
+        disk.extend_to(held.zookeeper_patience.map_or(0, |patience| {
+            let in_time = disk.loggable_within(Millis(patience.0 / 2));
             let in_memory = core.memory.room(Use::Writes).saturating_sub(others as u64);
             in_time.min(in_memory)
         }));
+    }
+}
+
+/// The link has reserved memory for the transactions that a learner gets before UPTODATE.
+#[inline]
+fn unreserved_transactions(memory: &MemoryState, held: Footprint) -> usize {
+    if !held.is_catching_up {
+        return held.transactions;
+    }
+
+    let reserved = memory.ledger.balance(Account::Synchronisation);
+    held.transactions.saturating_sub(reserved as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transactions_that_synchronise_a_learner_are_reserved_once() {
+        let memory = MemoryState::default();
+        let mut diff = memory.ledger.open(Account::Synchronisation);
+        diff.resize(900);
+
+        let unreserved = |is_catching_up| {
+            let held = Footprint {
+                transactions: 1000,
+                is_catching_up,
+                ..Footprint::default()
+            };
+            unreserved_transactions(&memory, held)
+        };
+        assert_eq!([true, false].map(unreserved), [100, 1000]);
     }
 }
