@@ -132,7 +132,7 @@ impl Zab {
         } else if let Role::Looking(looking) = &mut self.role
             && looking.begins.is_some()
         {
-            if sender.is_voter && sender.is_looking() {
+            if sender.is_voter && sender.is_looking() && sender.leader == from {
                 looking.early_votes.insert(from, notification.clone());
             } else {
                 looking.early_votes.remove(&from);
