@@ -7,6 +7,7 @@
 //! On the link to the leader, an I/O thread that is about to serve reads also drains the socket, so
 //! that earlier commits are queued even if its usual reader is late.
 
+use super::buffer_density::BufferDensity;
 use super::flow_control::overruns_uplink;
 use super::held_requests::UNPERMITTED_BYTES_MAX;
 use super::link::{PeerLink, Side};
@@ -304,6 +305,7 @@ struct FrameDecoder {
     reader: PacketReader,
     /// Input that has not been decoded yet.
     buffer: BytesMut,
+    density: BufferDensity,
     /// The minimum length of `buffer` for a complete packet.
     wanted: usize,
     events: Vec<CoreMessage>,
@@ -341,6 +343,7 @@ impl FrameDecoder {
                     .max(BUFFER_BYTES_MIN)
                     .max(missing + READ_BYTES_MIN),
             );
+            self.density.on_new_buffer(self.buffer.capacity());
         }
 
         let room = (self.buffer.capacity() - self.buffer.len()).min(BUFFER_BYTES_MAX);
@@ -586,6 +589,11 @@ impl FrameDecoder {
         }
         if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
             self.event_bytes += held_bytes(txn);
+
+            // ZooKeeper's transactions can fill the memory, so they may take no more than they count.
+            if !self.is_oxkeeper || !self.density.shares(txn.len()) {
+                *txn = Bytes::copy_from_slice(txn);
+            }
         }
         if self.is_oxkeeper || self.uncommitted.admit(packet, memory) {
             return Ok(());

@@ -2,6 +2,7 @@
 //! receiving half, and [`link_threads`] runs both.
 
 mod batch;
+mod buffer_density;
 pub(super) mod flow_control;
 mod held_requests;
 pub mod intake;

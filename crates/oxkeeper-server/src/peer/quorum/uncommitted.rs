@@ -6,7 +6,6 @@
 
 use crate::peer::catch_up::budget::held_bytes;
 use crate::shared::memory::MemoryState;
-use bytes::Bytes;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Zxid;
 use std::collections::VecDeque;
@@ -20,12 +19,7 @@ pub(super) struct Uncommitted {
 
 impl Uncommitted {
     /// Counts a packet from the leader. Returns false if there is no memory for it.
-    pub(super) fn admit(&mut self, packet: &mut Packet, memory: &MemoryState) -> bool {
-        // Transactions can fill the memory here, so none may keep its receive buffer alive.
-        if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
-            *txn = Bytes::copy_from_slice(txn);
-        }
-
+    pub(super) fn admit(&mut self, packet: &Packet, memory: &MemoryState) -> bool {
         match packet {
             Packet::Proposal { zxid, txn } => {
                 let bytes = held_bytes(txn);
@@ -75,7 +69,7 @@ mod tests {
             let proposal = Packet::Proposal { zxid, txn };
             let zxid = Zxid(n - depth);
             [proposal, Packet::Commit { zxid }]
-                .iter_mut()
+                .iter()
                 .all(|packet| uncommitted.admit(packet, &memory))
         })
     }
