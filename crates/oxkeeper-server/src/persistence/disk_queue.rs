@@ -51,6 +51,12 @@ struct Waiting {
 }
 
 impl Waiting {
+    /// Other requests belong to an election, and wait for no batch to fill.
+    fn is_only_logging(&self) -> bool {
+        let mut requests = self.requests.iter();
+        requests.all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)))
+    }
+
     /// Records that the oldest `count` requests leave the queue.
     fn measure(&mut self, mut count: usize, metrics: &DiskMetrics) {
         metrics.queue_size.add(self.requests.len() as u64);
@@ -161,11 +167,7 @@ impl DiskQueue {
     /// Lets the next batch grow, and returns its size. An election's requests end the wait.
     pub(super) fn gather(&self, wait: Wait, synced: Instant) -> usize {
         let mut waiting = lock(&self.waiting);
-        let is_only_logging = waiting
-            .requests
-            .iter()
-            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)));
-        if is_only_logging {
+        if waiting.is_only_logging() {
             waiting.awaited = wait.count;
         }
 
@@ -223,7 +225,7 @@ impl DiskQueue {
                 .delay
                 .saturating_sub(synced.elapsed())
                 .min(batching.poll);
-            if timeout.is_zero() {
+            if timeout.is_zero() || !waiting.is_only_logging() {
                 break;
             }
 
@@ -309,6 +311,14 @@ mod tests {
                 .take(&delayed, Instant::now(), &DiskMetrics::default())
                 .is_none()
         );
+    }
+
+    #[test]
+    fn an_epoch_ends_the_delay() {
+        let queue = queue_of(1);
+        let epoch = Persist::AcceptedEpoch(oxkeeper_types::Epoch(1));
+        queue.put(&mut vec![epoch], &mut VecDeque::new());
+        assert_eq!(taken(&queue, &batching(3, LONG, LONG), Instant::now()), 2);
     }
 
     #[test]
