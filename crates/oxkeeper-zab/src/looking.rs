@@ -27,10 +27,9 @@ pub(crate) struct Looking {
     pub strays: BTreeSet<ServerId>,
     /// The leader of each voter whose last notification named one.
     pub leaders: BTreeMap<ServerId, ServerId>,
-    /// The votes of candidates for themselves before the election starts. ZooKeeper does not
-    /// respond to a worse vote in the same round, and repeats its own ever more rarely. Their
-    /// supporters' votes are not kept, because they could repeat an election that has long ended.
-    pub early_votes: BTreeMap<ServerId, Notification>,
+    /// Each voter's last vote before the election starts, and when it arrived. ZooKeeper does not
+    /// respond to a worse vote in the same round, and repeats its own ever more rarely.
+    pub early_votes: BTreeMap<ServerId, (Millis, Notification)>,
 }
 
 #[derive(Clone, Debug)]

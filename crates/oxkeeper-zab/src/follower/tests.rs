@@ -933,6 +933,23 @@ fn vote_that_arrives_before_the_log_is_finished_counts() {
 }
 
 #[test]
+fn early_vote_for_another_server_counts_only_while_it_is_fresh() {
+    for (age, leader) in [(100, Some(ServerId(3))), (1_000, None)] {
+        let mut f = Bench::following(1, 3);
+        f.packet(9, proposal(2, 1));
+        f.closed(9);
+
+        let round = f.zab.report().election_round + 1;
+        f.step(heard(2, note(PeerState::Looking, 3, z(2, 1), round, 2)));
+        f.pass(age);
+
+        f.disk();
+        f.pass(200);
+        assert_eq!(f.zab.report().leader, leader);
+    }
+}
+
+#[test]
 fn observer_serves_while_its_disk_hangs() {
     let mut f = Bench::following(4, 3);
     f.packet(

@@ -132,8 +132,10 @@ impl Zab {
         } else if let Role::Looking(looking) = &mut self.role
             && looking.begins.is_some()
         {
-            if sender.is_voter && sender.is_looking() && sender.leader == from {
-                looking.early_votes.insert(from, notification.clone());
+            if sender.is_voter && sender.is_looking() {
+                looking
+                    .early_votes
+                    .insert(from, (now, notification.clone()));
             } else {
                 looking.early_votes.remove(&from);
             }

@@ -191,8 +191,12 @@ impl Zab {
         let elected = self.core.election.on_tick(now, out);
         self.on_elected(now, elected, out);
 
-        for (voter, vote) in early_votes {
-            self.on_notification(now, voter, vote, out);
+        // Old votes could form the quorum of an election that has long ended. Of those, only a
+        // candidate's own counts.
+        for (voter, (at, vote)) in early_votes {
+            if vote.leader == voter || now - at < self.core.settings.finalize_wait {
+                self.on_notification(now, voter, vote, out);
+            }
         }
     }
 
