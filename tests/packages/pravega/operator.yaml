@@ -42,8 +42,8 @@ data:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: $name-headless, ownerReferences: [$owner]}
-spec: {clusterIP: None, selector: {app: $name}, ports: [{name: tcp-client, port: 2181}]}
+metadata: {name: $name-headless, labels: {app: $name, headless: "true"}, ownerReferences: [$owner]}
+spec: {clusterIP: None, selector: {app: $name}, ports: [{name: tcp-client, port: 2181}, {name: tcp-metrics, port: 7000}]}
 ---
 apiVersion: v1
 kind: Service

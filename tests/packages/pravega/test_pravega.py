@@ -99,6 +99,17 @@ class Migration:
         endpoints = [endpoint for each in slices for endpoint in each["endpoints"] or []]
         return [endpoint["addresses"][0] for endpoint in endpoints if endpoint["conditions"]["ready"]]
 
+    def scrape_targets(self):
+        """What a ServiceMonitor for the operator's headless service finds."""
+        slices = self.cluster.get(f"endpointslices --selector app={NAME},headless=true")["items"]
+        return {
+            (endpoint["addresses"][0], port["port"])
+            for each in slices
+            for endpoint in each["endpoints"] or []
+            for port in each["ports"] or []
+            if port["name"] == "tcp-metrics"
+        }
+
     def check(self, oxkeepers):
         before = self.acknowledged()
         wait("another write", lambda: self.acknowledged() > before)
@@ -106,6 +117,7 @@ class Migration:
         self.follow("await_servers")
 
         addresses = self.addresses()
+        self.cluster.wait("the scrape targets", lambda: self.scrape_targets() == {(address, 7000) for address in addresses})
         assert sum("oxkeeper" in query((address, 2181), "srvr") for address in addresses) == oxkeepers
         assert IMAGE not in self.node.restarted_images
         for address in addresses:

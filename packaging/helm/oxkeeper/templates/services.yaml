@@ -16,12 +16,17 @@ spec:
     - {name: secure-client, port: {{ (.Values.service.ports).tls | default .Values.ports.secureClient }}, targetPort: secure-client}
     {{- end }}
 ---
+{{- $labels := dict }}
+{{- if .Values.persistence.layout }}
+{{- /* Existing monitors select the operator's service by these labels, and its port by name. */}}
+{{- $labels = dict "app" (include "oxkeeper.name" .) "headless" "true" }}
+{{- end }}
 # For the servers among each other: they have to find each other before any is ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "oxkeeper.headlessName" . }}
-  {{- include "oxkeeper.metadata" (dict "root" . "annotations" (.Values.service.headless).annotations) | nindent 2 }}
+  {{- include "oxkeeper.metadata" (dict "root" . "labels" $labels "annotations" (.Values.service.headless).annotations) | nindent 2 }}
 spec: {{- include "oxkeeper.headlessSpec" . }}
 
 {{- /* Parent charts connect to Bitnami's name for it, unless they already provide a service with that name. */}}
@@ -52,4 +57,7 @@ spec: {{- include "oxkeeper.headlessSpec" . }}
     {{- end }}
     - {name: quorum, port: {{ .Values.ports.quorum }}, targetPort: quorum}
     - {name: election, port: {{ .Values.ports.election }}, targetPort: election}
+    {{- if and .Values.persistence.layout (.Values.prometheus).enabled }}
+    - {name: tcp-metrics, port: {{ .Values.prometheus.port }}}
+    {{- end }}
 {{- end }}
