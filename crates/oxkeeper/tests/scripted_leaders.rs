@@ -318,13 +318,13 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
         let start = Instant::now();
         trio.start_again(1);
         // With equal limits, consensus may give up on the leader just before the connect times out.
-        let ended = format!("no connection to the leader at 127.0.0.1:{port}, try 1 of 5: ");
+        let ended = format!("no connection to the leader at 127.0.0.1:{port}, try 1 of 11: ");
         let looks = || trio.log(1).matches("PeerState set to LOOKING").count();
         eventually("the dial ends", || {
             trio.log(1).contains(&ended) && looks() > 1
         });
         assert_passed(start, ticks(20), "a dial that hangs");
-        assert!(!trio.log(1).contains("try 2 of 5"), "{}", trio.log(1));
+        assert!(!trio.log(1).contains("try 2 of "), "{}", trio.log(1));
         if init_limit == FOR_EVER {
             let given_up = format!("cannot connect to leader 3 at 127.0.0.1:{port}");
             trio.wait_for_log(1, &given_up);
@@ -339,7 +339,7 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
 }
 
 #[test]
-fn a_refused_connect_is_tried_five_times() {
+fn a_refused_connect_is_tried_until_zookeeper_would_lead() {
     let mut trio = follower(
         "dial-tries",
         FOR_EVER,
@@ -355,7 +355,7 @@ fn a_refused_connect_is_tried_five_times() {
     let tries = |n: u32| {
         trio.log(1)
             .matches(&format!(
-                "no connection to the leader at 127.0.0.1:{port}, try {n} of 5: "
+                "no connection to the leader at 127.0.0.1:{port}, try {n} of 8: "
             ))
             .count()
     };
@@ -363,13 +363,13 @@ fn a_refused_connect_is_tried_five_times() {
     eventually("it dials again after a new election", || tries(1) > 1);
     assert_passed(
         start,
-        Duration::from_millis(800),
-        "four pauses between five dials",
+        Duration::from_millis(1400),
+        "seven pauses between eight dials",
     );
-    for n in 2..=5 {
+    for n in 2..=8 {
         assert!(tries(n) >= 1, "try {n}");
     }
-    assert_eq!(tries(6), 0);
+    assert_eq!(tries(9), 0);
     drop(leader);
 }
 

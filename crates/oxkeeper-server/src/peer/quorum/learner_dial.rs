@@ -17,7 +17,15 @@ use oxkeeper_zab::Event;
 use std::net::SocketAddr;
 
 /// As in ZooKeeper's `Learner.connectToLeader`.
-const TRIES_MAX: u32 = 5;
+const TRIES_MIN: u128 = 5;
+
+/// ZooKeeper opens its quorum port only after the finalize wait, which each late vote restarts. This
+/// server may have skipped that wait. If it gave up first, the leader could lack a quorum until
+/// `initLimit`.
+const LEADER_DELAY: Duration = Duration::from_millis(600);
+
+/// Shorter pauses add no more tries than this one.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 
 /// The first deadline for reaching an observer master, which leaves time for another one within a
 /// failover's hold.
@@ -97,6 +105,15 @@ impl Dial {
         *lock(&self.shared.dial) == self.number
     }
 
+    fn tries_max(&self) -> u128 {
+        if self.observer_port.is_some() {
+            return TRIES_MIN;
+        }
+
+        let pause = self.shared.options.leader_retry_delay.max(RETRY_DELAY_MIN);
+        TRIES_MIN + LEADER_DELAY.as_millis() / pause.as_millis()
+    }
+
     /// Reports `LeaderConnected` or `LeaderUnreachable` to the core, unless the dial is cancelled.
     fn run(self, pause: Duration) {
         if !self.shared.core.supervisor.sleep(pause) {
@@ -154,8 +171,9 @@ impl Dial {
     fn try_address(&self, endpoint: &PeerAddress, found: &Sender<(TcpStream, SocketAddr)>) {
         let options = &self.shared.options;
         let end = Instant::now() + self.limit;
+        let tries_max = self.tries_max();
 
-        for tries in 0..TRIES_MAX {
+        for tries in 0..tries_max {
             if !self.is_wanted() {
                 return;
             }
@@ -185,10 +203,10 @@ impl Dial {
                         "leader"
                     };
                     tracing::info!(
-                        "no connection to the {role} at {endpoint}, try {} of {TRIES_MAX}: {error}",
+                        "no connection to the {role} at {endpoint}, try {} of {tries_max}: {error}",
                         tries + 1
                     );
-                    if tries + 1 == TRIES_MAX || left <= options.leader_retry_delay {
+                    if tries + 1 == tries_max || left <= options.leader_retry_delay {
                         return;
                     }
                 }
