@@ -80,26 +80,6 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
     client.create("/own", "x" * 100_000)
 
 
-def test_a_stop_does_not_wait_for_the_backlog_of_zookeepers_observer(scope):
-    *_, leader, observer = start(scope, "ooj", limit_mib=256, observers=1)
-    client, writer = (server.client(timeout_ms=600_000) for server in (observer, leader))
-    writer.create("/value")
-
-    observer.set_sync_delay(5)
-    writer.pipeline([wire.set_data("/value", bytes(100_000))] * 850)
-    writer.create("/last")
-    wait("the last write to arrive", lambda: client.exists("/last"))
-
-    observer.process.terminate()
-    wait("the warning", lambda: "stopping although the transaction log is" in observer.log.read_text())
-    observer.set_sync_delay(0)
-    equal(observer.process.wait(60), 0)
-
-    observer.start().ready()
-    assert observer.client().exists("/last")
-    equal(observer.mntr("wounded"), 0)
-
-
 def test_on_a_zookeeper_follower_of_a_stalled_leader(scope):
     zookeeper, _, leader = start(scope, "joo")
     assert check_session_survives(leader, zookeeper, zookeeper), "the leader should have stopped reading"

@@ -199,22 +199,6 @@ impl DiskThread {
         }
     }
 
-    /// A stop does not wait for an extended backlog, and leaves the files as a crash would. No
-    /// quorum has counted on this server for any of it.
-    fn check_stop_is_prompt(&self) -> Result<(), Halted> {
-        let backlog = &self.server.history.backlog;
-        if backlog.bytes() <= backlog.overrun_bytes() || !self.queue.is_stopped() {
-            return Ok(());
-        }
-
-        tracing::warn!(
-            "stopping although the transaction log is {} MiB behind. No acknowledged write is lost. \
-             Check the disk",
-            backlog.bytes() >> 20
-        );
-        Err(Halted)
-    }
-
     fn fail(&self, kind: FailureKind, message: String) -> Halted {
         self.core.supervisor.fail(kind, message);
         Halted
@@ -299,7 +283,6 @@ impl DiskThread {
         let part_max = self.server.files.log.unsynced_bytes_max.min(memory_max);
         let mut synced = None;
         while !batch.is_empty() {
-            self.check_stop_is_prompt()?;
             let rest = split_after_bytes(batch, part_max);
             synced = self.persist_part(batch)?;
             batch.extend(rest);
