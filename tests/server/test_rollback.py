@@ -572,6 +572,40 @@ def test_missing_epoch(server):
     assert_takeover(server, client, "acceptedEpoch")
 
 
+def test_epoch_older_than_the_log(server):
+    """As after a crash during synchronisation."""
+    server.configure("standaloneEnabled=false", server.member())
+    client = run_oxkeeper(server)
+    (server.data / "version-2/currentEpoch").write_text("0")
+    assert_takeover(server, client, "currentEpoch is missing or stale")
+
+
+def test_snapshot_ahead_of_the_log(server):
+    """As after a crash of a learner whose log lags."""
+    files = server.data / "version-2"
+    server.configure("standaloneEnabled=false", "snapCount=10", server.member())
+    run_oxkeeper(server)
+    earlier = {path: path.read_bytes() for pattern in ("log.*", ".*") for path in files.glob(pattern)}
+
+    snapshots = set(files.glob("snapshot.*"))
+    server.start().wait()
+    client = server.client()
+    wait("a snapshot", lambda: client.call(set_data("/", b"")) and set(files.glob("snapshot.*")) > snapshots)
+    server.stop(signal.SIGTERM)
+
+    for log in files.glob("log.*"):
+        log.unlink()
+    for path, content in earlier.items():
+        path.write_bytes(content)
+    failures = findings(server)
+    assert "ends before the newest snapshot" in failures
+    assert "header" not in failures
+
+    server.start().wait()
+    server.stop(signal.SIGTERM)
+    assert_verdict(findings(server), GO)
+
+
 @cases(
     "before, after, with_zxid, expected",
     long=[

@@ -67,6 +67,7 @@ impl Contents {
 pub(crate) enum Irregularity {
     TornLog(PathBuf),
     LogWithoutHeader(PathBuf),
+    LogBehindSnapshot(PathBuf),
     /// With the name of the file.
     MalformedEpoch(&'static str),
     StaleEpoch(String),

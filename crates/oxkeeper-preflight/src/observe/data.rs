@@ -193,8 +193,15 @@ fn irregularities(
 
     let torn = report.log.cut.iter().filter(|cut| cut.offset > 0);
     all.extend(torn.map(|cut| Irregularity::TornLog(cut.path.clone())));
-    let removed = report.log.removed.iter().filter(|path| lacks_header(path));
-    all.extend(removed.cloned().map(Irregularity::LogWithoutHeader));
+
+    // Recovery removes a log that it has read only together with the whole older history.
+    let removed = &report.log.removed;
+    if let Some(path) = report.log.files.last().filter(|it| removed.contains(it)) {
+        all.push(Irregularity::LogBehindSnapshot(path.clone()));
+    } else {
+        let headless = removed.iter().filter(|path| lacks_header(path));
+        all.extend(headless.cloned().map(Irregularity::LogWithoutHeader));
+    }
 
     for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
         if options.epochs && is_malformed_for_java(&dirs.snapshots.join(name)) {
@@ -204,6 +211,12 @@ fn irregularities(
     if recovered.last.0 > 0 {
         let derived = report.epochs_derived.iter();
         all.extend(derived.map(|(name, _)| Irregularity::StaleEpoch(name.to_string())));
+    }
+    // A crash during synchronisation leaves this, and recovery accepts it.
+    if let Some(epochs) = &recovered.epochs
+        && epochs.current < recovered.last.epoch()
+    {
+        all.push(Irregularity::StaleEpoch(CURRENT_EPOCH.into()));
     }
 
     if dirs.snapshots.join(PENDING).exists() {

@@ -45,6 +45,10 @@ fn describe(irregularity: &Irregularity) -> String {
             "{} has no complete header, on which ZooKeeper fails; {REPAIR}",
             path.display()
         ),
+        Irregularity::LogBehindSnapshot(path) => format!(
+            "{} ends before the newest snapshot, so ZooKeeper's log would have a gap; {REPAIR}",
+            path.display()
+        ),
         Irregularity::MalformedEpoch(name) => {
             format!("ZooKeeper cannot read {name}; its first line must hold nothing but the number")
         }
