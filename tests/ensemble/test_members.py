@@ -313,3 +313,15 @@ def test_migrating_a_follower_is_no_election(scope):
 
     events = oxkeeper("cli", "-server", f"{HOST}:{follower.port}", "events")
     assert re.findall(r"  (election|rejoin)  ", events) == ["rejoin"], events
+
+
+def test_an_election_does_not_wait_for_flush_delay(scope):
+    servers = start_all(ensemble(scope, 3, "flushDelay=3600000", "maxWriteQueuePollTime=3600000"))
+    *followers, leader = sorted(servers, key=Server.leads)
+
+    client = leader.client(wait=False)
+    wait("the proposal", lambda: all(server.mntr("learner_proposal_received_count") for server in followers))
+    leader.stop()
+    client.drop()
+
+    wait("a new leader", lambda: any(server.leads() for server in followers))

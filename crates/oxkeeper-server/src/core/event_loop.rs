@@ -570,7 +570,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.dispatch_to_disk();
         if let Some(peers) = &mut self.peers {
             peers.carry_out_leases(&mut self.effects.signals.leases);
+
+            let was_looking = peers.is_looking();
             peers.carry_out(&mut self.effects.io.peers, &self.effects.io.last);
+            // The election waits for the log, which must not wait for `flushDelay`.
+            if peers.is_looking() && !was_looking {
+                self.share.disk.wake();
+            }
 
             let was_shedding = std::mem::replace(&mut self.is_shedding, peers.is_lagging());
             if self.is_shedding && !was_shedding {

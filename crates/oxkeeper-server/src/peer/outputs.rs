@@ -386,6 +386,10 @@ impl Peers {
         learner_dial::begin_at(&self.shared, leader, master, pause);
     }
 
+    pub(crate) fn is_looking(&self) -> bool {
+        self.looking
+    }
+
     /// Whether this server is too far behind to keep its clients.
     pub(crate) fn is_lagging(&self) -> bool {
         self.shared.is_lagging()

@@ -44,7 +44,7 @@ struct Waiting {
     stopped: bool,
     /// The thread is blocked on `wake`.
     sleeping: bool,
-    /// The history record has changed.
+    /// The history record has changed, or an election waits for the log.
     woken: bool,
     /// During a group commit's wait: how many requests end it.
     awaited: usize,
@@ -150,7 +150,7 @@ impl DiskQueue {
         }
     }
 
-    /// Makes the thread take an empty batch.
+    /// Makes the thread take what is queued without delay, or else an empty batch.
     pub(crate) fn wake(&self) {
         lock(&self.waiting).woken = true;
         self.wake.notify_one();
@@ -213,14 +213,13 @@ impl DiskQueue {
                 .unwrap_or_else(PoisonError::into_inner);
         }
 
-        let woken = std::mem::take(&mut waiting.woken);
         if waiting.requests.is_empty() {
-            return woken.then(Vec::new);
+            return std::mem::take(&mut waiting.woken).then(Vec::new);
         }
 
         // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is
         // over, or nothing arrives for one poll interval. Both times are 0 by default.
-        while waiting.requests.len() < batch_max && !waiting.stopped {
+        while waiting.requests.len() < batch_max && !waiting.stopped && !waiting.woken {
             let timeout = batching
                 .delay
                 .saturating_sub(synced.elapsed())
@@ -246,6 +245,7 @@ impl DiskQueue {
         let batch = waiting.requests.drain(..count).collect();
 
         if waiting.requests.is_empty() {
+            waiting.woken = false;
             waiting.requests.shrink_to(CAPACITY_KEPT);
             waiting.arrivals.shrink_to(CAPACITY_KEPT);
         }
@@ -319,6 +319,18 @@ mod tests {
         let epoch = Persist::AcceptedEpoch(oxkeeper_types::Epoch(1));
         queue.put(&mut vec![epoch], &mut VecDeque::new());
         assert_eq!(taken(&queue, &batching(3, LONG, LONG), Instant::now()), 2);
+    }
+
+    #[test]
+    fn a_wake_ends_the_delay_of_every_queued_batch() {
+        let queue = queue_of(5);
+        let delayed = batching(3, LONG, LONG);
+        queue.wake();
+        assert_eq!(
+            [0; 2].map(|_| taken(&queue, &delayed, Instant::now())),
+            [3, 2]
+        );
+        assert!(!lock(&queue.waiting).woken);
     }
 
     #[test]
