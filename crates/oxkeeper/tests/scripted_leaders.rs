@@ -340,12 +340,13 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
 
 #[test]
 fn a_refused_connect_is_tried_until_zookeeper_would_lead() {
-    let mut trio = follower(
-        "dial-tries",
-        FOR_EVER,
-        FOR_EVER,
-        "leaderConnectDelayDuringRetryMs=200",
-    );
+    check_tries(200, 8, Duration::from_millis(7 * 200));
+    check_tries(10, 11, Duration::from_millis(4 * 10 + 6 * 100));
+}
+
+fn check_tries(delay_ms: u32, count: u32, pauses: Duration) {
+    let delay = format!("leaderConnectDelayDuringRetryMs={delay_ms}");
+    let mut trio = follower("dial-tries", FOR_EVER, FOR_EVER, &delay);
     let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = Candidate::with(elsewhere, trio.peer_port(1, true));
 
@@ -355,21 +356,17 @@ fn a_refused_connect_is_tried_until_zookeeper_would_lead() {
     let tries = |n: u32| {
         trio.log(1)
             .matches(&format!(
-                "no connection to the leader at 127.0.0.1:{port}, try {n} of 8: "
+                "no connection to the leader at 127.0.0.1:{port}, try {n} of {count}: "
             ))
             .count()
     };
 
     eventually("it dials again after a new election", || tries(1) > 1);
-    assert_passed(
-        start,
-        Duration::from_millis(1400),
-        "seven pauses between eight dials",
-    );
-    for n in 2..=8 {
+    assert_passed(start, pauses, "the pauses between the dials");
+    for n in 2..=count {
         assert!(tries(n) >= 1, "try {n}");
     }
-    assert_eq!(tries(9), 0);
+    assert_eq!(tries(count + 1), 0);
     drop(leader);
 }
 

@@ -24,7 +24,7 @@ const TRIES_MIN: u128 = 5;
 /// `initLimit`.
 const LEADER_DELAY: Duration = Duration::from_millis(600);
 
-/// Shorter pauses add no more tries than this one.
+/// The shortest pause between the tries that wait for [`LEADER_DELAY`].
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 
 /// The first deadline for reaching an observer master, which leaves time for another one within a
@@ -212,12 +212,11 @@ impl Dial {
                 }
             }
 
-            if !self
-                .shared
-                .core
-                .supervisor
-                .sleep(options.leader_retry_delay)
-            {
+            let mut pause = options.leader_retry_delay;
+            if tries + 1 >= TRIES_MIN {
+                pause = pause.max(RETRY_DELAY_MIN);
+            }
+            if !self.shared.core.supervisor.sleep(pause) {
                 return;
             }
         }
