@@ -1,6 +1,7 @@
 """A server whose disk is far behind leaves its peers' input in the socket. No live session expires because of that."""
 
 import concurrent.futures
+import re
 import time
 
 import pytest
@@ -78,6 +79,48 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
 
     wait("the last write to arrive", lambda: client.exists("/last"))
     client.create("/own", "x" * 100_000)
+
+
+def test_a_stop_does_not_wait_for_the_backlog_of_zookeepers_observer(scope):
+    *_, leader, observer = start(scope, "ooj", limit_mib=256, observers=1)
+    client, writer = (server.client(timeout_ms=600_000) for server in (observer, leader))
+    writer.create("/value")
+
+    observer.set_sync_delay(5)
+    writer.pipeline([wire.set_data("/value", bytes(100_000))] * 850)
+    writer.create("/last")
+    wait("the last write to arrive", lambda: client.exists("/last"))
+
+    observer.process.terminate()
+    wait("the warning", lambda: "stopping although the transaction log is" in observer.log.read_text())
+    observer.set_sync_delay(0)
+    equal(observer.process.wait(60), 0)
+
+    observer.start().ready()
+    assert observer.client().exists("/last")
+    equal(observer.mntr("wounded"), 0)
+
+
+def test_a_stop_logs_the_backlog_up_to_the_newest_snapshot(scope):
+    *_, leader, observer = start(scope, "ooj", "snapCount=1000", limit_mib=256, observers=1)
+    writer, files = leader.client(timeout_ms=600_000), observer.data / "version-2"
+    writer.create("/value")
+
+    def snapshots():
+        return {path for path in files.glob("snapshot.*") if re.fullmatch(r"snapshot\.[0-9a-f]+", path.name)}
+
+    before = snapshots()
+    observer.set_sync_delay(3)
+    writer.pipeline([wire.set_data("/value", bytes(80_000))] * 1100)
+    wait("a snapshot", lambda: snapshots() - before)
+
+    observer.process.terminate()
+    wait("the stop", lambda: "stopping" in observer.log.read_text())
+    observer.set_sync_delay(0)
+    equal(observer.process.wait(60), 0)
+
+    observer.start().ready()
+    equal(list(files.glob("replaced-*")), [])
 
 
 def test_on_a_zookeeper_follower_of_a_stalled_leader(scope):

@@ -573,9 +573,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
             let was_looking = peers.is_looking();
             peers.carry_out(&mut self.effects.io.peers, &self.effects.io.last);
-            // The election waits for the log, which must not wait for `flushDelay`.
+            // The election waits for the log, so `flushDelay` and `maxBatchSize` must not slow it.
             if peers.is_looking() && !was_looking {
-                self.share.disk.wake();
+                self.share.disk.hurry();
             }
 
             let was_shedding = std::mem::replace(&mut self.is_shedding, peers.is_lagging());

@@ -44,8 +44,10 @@ struct Waiting {
     stopped: bool,
     /// The thread is blocked on `wake`.
     sleeping: bool,
-    /// The history record has changed, or an election waits for the log.
+    /// The history record has changed.
     woken: bool,
+    /// An election waits for all `requests`.
+    hurried: bool,
     /// During a group commit's wait: how many requests end it.
     awaited: usize,
 }
@@ -150,7 +152,14 @@ impl DiskQueue {
         }
     }
 
-    /// Makes the thread take what is queued without delay, or else an empty batch.
+    /// Makes the thread take all that is queued now, without delay and in one batch.
+    pub(crate) fn hurry(&self) {
+        let mut waiting = lock(&self.waiting);
+        waiting.hurried = !waiting.requests.is_empty();
+        self.wake.notify_one();
+    }
+
+    /// Makes the thread take an empty batch.
     pub(crate) fn wake(&self) {
         lock(&self.waiting).woken = true;
         self.wake.notify_one();
@@ -158,6 +167,12 @@ impl DiskQueue {
 
     pub(super) fn is_stopped(&self) -> bool {
         lock(&self.waiting).stopped
+    }
+
+    /// Whether it is stopped, and all that remains would continue the log.
+    pub(super) fn is_stopped_with_only_appends(&self) -> bool {
+        let waiting = lock(&self.waiting);
+        waiting.stopped && waiting.is_only_logging()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -213,13 +228,14 @@ impl DiskQueue {
                 .unwrap_or_else(PoisonError::into_inner);
         }
 
+        let woken = std::mem::take(&mut waiting.woken);
         if waiting.requests.is_empty() {
-            return std::mem::take(&mut waiting.woken).then(Vec::new);
+            return woken.then(Vec::new);
         }
 
         // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is
         // over, or nothing arrives for one poll interval. Both times are 0 by default.
-        while waiting.requests.len() < batch_max && !waiting.stopped && !waiting.woken {
+        while waiting.requests.len() < batch_max && !waiting.stopped && !waiting.hurried {
             let timeout = batching
                 .delay
                 .saturating_sub(synced.elapsed())
@@ -240,12 +256,15 @@ impl DiskQueue {
             }
         }
 
-        waiting.measure(batch_max, metrics);
-        let count = waiting.requests.len().min(batch_max);
+        let is_awaited = std::mem::take(&mut waiting.hurried) || waiting.stopped;
+        let mut count = waiting.requests.len();
+        if !is_awaited {
+            count = count.min(batch_max);
+        }
+        waiting.measure(count, metrics);
         let batch = waiting.requests.drain(..count).collect();
 
         if waiting.requests.is_empty() {
-            waiting.woken = false;
             waiting.requests.shrink_to(CAPACITY_KEPT);
             waiting.arrivals.shrink_to(CAPACITY_KEPT);
         }
@@ -322,15 +341,16 @@ mod tests {
     }
 
     #[test]
-    fn a_wake_ends_the_delay_of_every_queued_batch() {
-        let queue = queue_of(5);
-        let delayed = batching(3, LONG, LONG);
-        queue.wake();
-        assert_eq!(
-            [0; 2].map(|_| taken(&queue, &delayed, Instant::now())),
-            [3, 2]
-        );
-        assert!(!lock(&queue.waiting).woken);
+    fn an_election_or_a_stop_takes_the_whole_queue_without_delay() {
+        for hurry in [DiskQueue::hurry, DiskQueue::stop] {
+            for count in [2, 5] {
+                let queue = queue_of(count);
+                hurry(&queue);
+                let taken = taken(&queue, &batching(3, LONG, LONG), Instant::now());
+                assert_eq!(taken, count);
+                assert!(!lock(&queue.waiting).hurried);
+            }
+        }
     }
 
     #[test]

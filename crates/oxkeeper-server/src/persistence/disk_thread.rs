@@ -174,7 +174,7 @@ impl DiskThread {
                 }
             }
 
-            let logged = self.persist(&mut persists)?;
+            let logged = self.persist_checked(&mut persists, Self::check_stop_is_prompt)?;
             self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
 
@@ -197,6 +197,33 @@ impl DiskThread {
         } else {
             Ok(())
         }
+    }
+
+    /// A stop does not wait for an extended backlog, on which no quorum has counted. But the log
+    /// must reach the newest snapshot, and a new epoch must be stored, or ZooKeeper could not take
+    /// over the files. `rest` is the end of the current batch.
+    fn check_stop_is_prompt(&self, rest: &[Persist]) -> Result<(), Halted> {
+        let history = &self.server.history;
+        let backlog = &history.backlog;
+        let is_after_snapshot = || {
+            let snapshot = lock(&history.needed).snapshot_zxid();
+            matches!(rest[0], Persist::Append { zxid, .. } if zxid > snapshot)
+        };
+
+        let may_abandon = backlog.bytes() > backlog.overrun_bytes()
+            && self.queue.is_stopped_with_only_appends()
+            && rest.iter().all(is_logging)
+            && is_after_snapshot();
+        if !may_abandon {
+            return Ok(());
+        }
+
+        tracing::warn!(
+            "stopping although the transaction log is {} MiB behind. No acknowledged write is lost. \
+             Check the disk",
+            backlog.bytes() >> 20
+        );
+        Err(Halted)
     }
 
     fn fail(&self, kind: FailureKind, message: String) -> Halted {
@@ -269,9 +296,18 @@ impl DiskThread {
             .unwrap_or(u64::MAX)
     }
 
+    fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
+        self.persist_checked(batch, |_, _| Ok(()))
+    }
+
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not
     /// mistaken for an unresponsive one. Returns the last part, if it held only transactions.
-    fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
+    /// Before each part, `check` gets what is left.
+    fn persist_checked(
+        &mut self,
+        batch: &mut Vec<Persist>,
+        check: fn(&Self, &[Persist]) -> Result<(), Halted>,
+    ) -> Result<Option<Synced>, Halted> {
         // A roll waits for the end of its batch, which would otherwise have to sync two files.
         let count = batch.len();
         batch.retain(|request| !matches!(request, Persist::RollLog));
@@ -283,6 +319,7 @@ impl DiskThread {
         let part_max = self.server.files.log.unsynced_bytes_max.min(memory_max);
         let mut synced = None;
         while !batch.is_empty() {
+            check(self, batch)?;
             let rest = split_after_bytes(batch, part_max);
             synced = self.persist_part(batch)?;
             batch.extend(rest);

@@ -171,10 +171,7 @@ fn write(
             Some(job.zxid)
         }
         Err(SnapshotError::Stopping) => {
-            tracing::info!(
-                "abandoned the snapshot at {} for shutdown; the log has all transactions",
-                job.zxid
-            );
+            tracing::info!("abandoned the snapshot at {} for shutdown", job.zxid);
             None
         }
         Err(reason @ SnapshotError::Replaced) => {
