@@ -27,7 +27,7 @@ use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::Ordering::Release;
+use oxkeeper_machine::sync::atomic::Ordering::{Release, SeqCst};
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -205,9 +205,11 @@ impl DiskThread {
     fn check_stop_is_prompt(&self, rest: &[Persist]) -> Result<(), Halted> {
         let history = &self.server.history;
         let backlog = &history.backlog;
+
+        // Read after the stop, when no further snapshot can succeed.
         let is_after_snapshot = || {
-            let snapshot = lock(&history.needed).snapshot_zxid();
-            matches!(rest[0], Persist::Append { zxid, .. } if zxid > snapshot)
+            let snapshot = history.begun_snapshot.load(SeqCst);
+            matches!(rest[0], Persist::Append { zxid, .. } if zxid.0 > snapshot)
         };
 
         let may_abandon = backlog.bytes() > backlog.overrun_bytes()

@@ -214,6 +214,7 @@ fn write_image(
         files,
         ..
     } = server;
+    history.begun_snapshot.store(job.zxid.0, SeqCst);
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
 

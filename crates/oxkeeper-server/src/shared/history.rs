@@ -44,6 +44,8 @@ pub struct DataFiles {
     /// Snapshot attempts that have ended, and the zxid of the last one, or -1 if it failed.
     pub(crate) snapshots_finished: AtomicU64,
     pub(crate) last_snapshot: AtomicI64,
+    /// The zxid of the last snapshot that was begun. It can be ahead of the log.
+    pub(crate) begun_snapshot: AtomicI64,
     pub backlog: Backlog,
     pub(crate) positions: Mutex<LogPositions>,
     /// Empty while the history is being replaced.
