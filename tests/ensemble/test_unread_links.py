@@ -1,7 +1,6 @@
 """A server whose disk is far behind leaves its peers' input in the socket. No live session expires because of that."""
 
 import concurrent.futures
-import re
 import time
 
 import pytest
@@ -103,16 +102,13 @@ def test_a_stop_does_not_wait_for_the_backlog_of_zookeepers_observer(scope):
 
 def test_a_stop_logs_the_backlog_up_to_the_newest_snapshot(scope):
     *_, leader, observer = start(scope, "ooj", "snapCount=1000", limit_mib=256, observers=1)
-    writer, files = leader.client(timeout_ms=600_000), observer.data / "version-2"
+    writer = leader.client(timeout_ms=600_000)
     writer.create("/value")
 
-    def snapshots():
-        return {path for path in files.glob("snapshot.*") if re.fullmatch(r"snapshot\.[0-9a-f]+", path.name)}
-
-    before = snapshots()
+    before = observer.snapshots()
     observer.set_sync_delay(3)
     writer.pipeline([wire.set_data("/value", bytes(80_000))] * 1100)
-    wait("a snapshot", lambda: snapshots() - before)
+    wait("a snapshot", lambda: observer.snapshots() - before)
 
     observer.process.terminate()
     wait("the stop", lambda: "stopping" in observer.log.read_text())
@@ -120,7 +116,7 @@ def test_a_stop_logs_the_backlog_up_to_the_newest_snapshot(scope):
     equal(observer.process.wait(60), 0)
 
     observer.start().ready()
-    equal(list(files.glob("replaced-*")), [])
+    equal(list(observer.data.glob("version-2/replaced-*")), [])
 
 
 def test_on_a_zookeeper_follower_of_a_stalled_leader(scope):

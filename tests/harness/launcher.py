@@ -169,6 +169,10 @@ class Server(Process):
         """Its line in the membership."""
         return f"server.{self.myid}={host or self.hostname}:{self.quorum_port}:{self.election_port}"
 
+    def snapshots(self) -> set[Path]:
+        """Without those that are still being written."""
+        return {path for path in self.data.glob("version-2/snapshot.*") if path.suffix != ".tmp"}
+
     def configure(self, *lines: str) -> None:
         """Adds `lines`, writes zoo.cfg and makes `program` the command of the next start."""
         self.lines += lines

@@ -587,10 +587,10 @@ def test_snapshot_ahead_of_the_log(server):
     run_oxkeeper(server)
     earlier = {path: path.read_bytes() for pattern in ("log.*", ".*") for path in files.glob(pattern)}
 
-    snapshots = set(files.glob("snapshot.*"))
+    snapshots = server.snapshots()
     server.start().wait()
     client = server.client()
-    wait("a snapshot", lambda: client.call(set_data("/", b"")) and set(files.glob("snapshot.*")) > snapshots)
+    wait("a snapshot", lambda: client.call(set_data("/", b"")) and server.snapshots() > snapshots)
     server.stop(signal.SIGTERM)
 
     for log in files.glob("log.*"):
@@ -781,12 +781,12 @@ def test_quota_nodes_that_an_older_server_has_accepted(server, writes, release, 
         for write in writes:
             client.one(write)
     server.stop()
-    snapshots = set(server.data.glob("version-2/snapshot.*"))
+    snapshots = server.snapshots()
 
     server.configure()
     client = run_oxkeeper(server)
     # Those writes are replayed only without the snapshot of this start, which a member does not write.
-    for snapshot in set(server.data.glob("version-2/snapshot.*")) - snapshots:
+    for snapshot in server.snapshots() - snapshots:
         snapshot.unlink()
     assert_takeover(server, client, expected, release=release)
 
