@@ -1,4 +1,4 @@
-"""A command that cannot read a file reports "permission denied", and does not take the file for missing or empty."""
+"""A command that cannot read a file that it needs reports "permission denied", and does not take it for missing or empty."""
 
 import os
 import re
@@ -7,10 +7,12 @@ import subprocess
 
 import pytest
 
-from harness.admin import Server
+from harness.admin import Server, ensemble
 from harness.checks import TIMEOUT
 from harness.environment import BINARY, OXKEEPER
+from harness.launcher import await_leader, start_all
 from harness.ports import HOST
+from harness.wire import set_data
 
 # Without these capabilities, file modes apply to root too.
 UNPRIVILEGED = ["setpriv", "--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
@@ -114,3 +116,38 @@ def test_every_command_reports_an_unreadable_path(scope):
                 wrong.append(f"{command} without {path}: status {result.returncode}: {output[-300:]!r}")
 
     assert not wrong, "\n".join(wrong)
+
+
+def restart_without_old_logs(server, while_stopped=lambda: None):
+    server.client().create("/node")
+    server.stop(signal.SIGTERM)
+    old_logs = list(server.files.glob("log.*"))
+
+    server.start().wait()
+    server.client().create("/in-a-new-log")
+    server.snapshot()
+    server.stop(signal.SIGTERM)
+    for log in old_logs:
+        log.chmod(0)
+
+    while_stopped()
+    server.start().wait()
+    assert server.client().exists("/node")
+
+
+@pytest.mark.needs("setpriv")
+def test_a_server_starts_with_unreadable_old_logs(scope):
+    server = Server(scope, program=[*UNPRIVILEGED, *OXKEEPER])
+    server.start().wait()
+    restart_without_old_logs(server)
+
+
+@pytest.mark.needs("setpriv")
+def test_a_snapshot_replaces_unreadable_old_logs(scope):
+    servers = ensemble(scope, 3, "snapshotSizeFactor=-1", program=[*UNPRIVILEGED, *OXKEEPER])
+    leader = await_leader(start_all(servers))
+    follower = next(server for server in servers if server is not leader)
+
+    beyond_commit_history = [set_data("/node", b"")] * 1000
+    restart_without_old_logs(follower, lambda: leader.client().pipeline(beyond_commit_history))
+    follower.logs("installed the leader's snapshot")

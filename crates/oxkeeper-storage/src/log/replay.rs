@@ -10,7 +10,7 @@ use super::record::RawRecord;
 use super::truncate::{cut, remove_durably};
 use super::writer::UNSYNCED_BYTES_MAX;
 use crate::disk::Disk;
-use crate::error::loss::is_loss;
+use crate::error::loss::is_unreadable;
 use crate::error::{GAP_ADVICE, LOG_ADVICE, StorageError, StorageResult};
 use crate::names::{LogFile, list_logs, logs_from};
 use oxkeeper_types::Zxid;
@@ -220,10 +220,10 @@ fn remove_without_records(
     let from = Zxid(range.after.0.saturating_add(1));
     let mut kept: Vec<LogFile> = Vec::with_capacity(logs.len());
     for file in logs.into_iter().rev() {
-        // Corruption and bad sectors are harmless in a file that replay skips.
+        // A file that replay skips need not be readable, as in ZooKeeper.
         let is_skipped = kept.last().is_some_and(|later| later.first <= from);
         let is_kept = match has_records(disk, &file, kept.is_empty(), range.synced, report) {
-            Err(error) if is_skipped && is_loss(&error) => true,
+            Err(error) if is_skipped && is_unreadable(&error) => true,
             result => result?,
         };
 

@@ -8,7 +8,7 @@ use super::format::HEADER_BYTES;
 use super::order::{comes_next, hides_hole, repeats_zxid};
 use super::reader::{LogFileReader, Next, Opened, Stop};
 use crate::disk::Disk;
-use crate::error::loss::is_loss;
+use crate::error::loss::is_unreadable;
 use crate::error::{StorageError, StorageResult};
 use crate::names::{Dirs, LogFile, SnapshotFile, list_logs, list_snapshots, logs_from};
 use crate::snapshot::looks_valid;
@@ -37,7 +37,7 @@ pub fn truncate_history(
     match leads_to(disk, dirs, &snapshots, zxid) {
         Ok(true) => {}
         Ok(false) => return Ok(None),
-        Err(error) if is_loss(&error) => return Ok(None),
+        Err(error) if is_unreadable(&error) => return Ok(None),
         Err(error) => return Err(error),
     }
 
@@ -118,8 +118,8 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
     let mut truncated_from = None;
     for log in logs[..later].iter().rev() {
         let end = match end_of(disk, log, zxid) {
-            // Corruption or a bad sector in an older file does not affect this truncation.
-            Err(error) if truncated_from.is_some() && is_loss(&error) => break,
+            // An unreadable older file does not affect this truncation.
+            Err(error) if truncated_from.is_some() && is_unreadable(&error) => break,
             end => end?,
         };
         if let (Some(end), Some(from)) = (&end, truncated_from)
