@@ -180,6 +180,23 @@ fn end_of(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<Option<En
     }))
 }
 
+/// Whether a truncation to `zxid` would remove nothing but zeros from this file.
+pub(crate) fn ends_by(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<bool> {
+    let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
+        return Ok(false);
+    };
+
+    loop {
+        match reader.read_next()? {
+            Next::Record(record) if record.zxid <= zxid => {}
+            Next::Stop(Stop::Clean { offset }) => {
+                return Ok(reader.look_beyond(u64::MAX)?.written_end == offset);
+            }
+            _ => return Ok(false),
+        }
+    }
+}
+
 /// Durably truncates a file in place to `length` bytes.
 pub fn cut(disk: &dyn Disk, path: &Path, length: u64) -> StorageResult<()> {
     assert!(

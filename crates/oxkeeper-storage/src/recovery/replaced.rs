@@ -7,6 +7,7 @@ use super::history_file::{HISTORY_FILE, PAIRING_FILE};
 use crate::disk::Disk;
 use crate::error::loss::is_bad_medium;
 use crate::error::{StorageError, StorageResult};
+use crate::log::truncate::ends_by;
 use crate::log::{LogReader, format};
 use crate::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots,
@@ -222,6 +223,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
     let truncated = logs_from(&logs, new_last)
         .first()
         .filter(|log| log.first <= new_last)
+        .filter(|log| !ends_by(disk, log, new_last).unwrap_or(false))
         .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
 
@@ -322,7 +324,11 @@ fn sync_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RealDisk;
     use crate::fault_disk::FaultDisk;
+    use crate::log::truncate::truncate_log;
+    use std::fs;
+    use std::os::unix::fs::MetadataExt;
 
     fn disk_with_log() -> (FaultDisk, Dirs, PathBuf) {
         let disk = FaultDisk::new();
@@ -345,6 +351,33 @@ mod tests {
             [[7; 512], [0; 512], [7; 512]].concat()
         );
         assert!(disk.is_synced(&copy));
+    }
+
+    #[test]
+    fn a_log_is_linked_unless_a_truncation_would_lose_part_of_it() {
+        let mut records = format::header().to_vec();
+        for zxid in [1i64, 2] {
+            let mut body = [0; 40];
+            body[12..20].copy_from_slice(&zxid.to_be_bytes());
+            format::write_record(&mut records, &body);
+        }
+
+        for (new_last, last_byte, is_linked) in [(2, 0, true), (1, 0, false), (2, 7, false)] {
+            let temp = tempfile::tempdir().unwrap();
+            let dirs = Dirs::new(temp.path(), None);
+            let log = dirs.log_path(Zxid(1));
+            let content = [&records[..], &[0; 2000], &[last_byte]].concat();
+            fs::create_dir_all(&dirs.logs).unwrap();
+            fs::write(&log, &content).unwrap();
+
+            let kept = keep_all(&RealDisk, &dirs, Zxid(new_last)).unwrap().unwrap();
+            truncate_log(&RealDisk, &dirs.logs, Zxid(new_last)).unwrap();
+
+            let copy = kept.destination(&dirs, &log);
+            let expected = if is_linked { &records } else { &content };
+            assert_eq!(fs::read(&copy).unwrap(), *expected);
+            assert_eq!(copy.metadata().unwrap().nlink() == 2, is_linked);
+        }
     }
 
     #[test]
