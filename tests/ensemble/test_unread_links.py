@@ -80,24 +80,33 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
     client.create("/own", "x" * 100_000)
 
 
-def test_a_stop_does_not_wait_for_the_backlog_of_zookeepers_observer(scope):
-    *_, leader, observer = start(scope, "ooj", limit_mib=256, observers=1)
-    client, writer = (server.client(timeout_ms=600_000) for server in (observer, leader))
+def check_stop_abandons_backlog(stalled, leader, writes):
+    client, writer = (server.client(timeout_ms=600_000) for server in (stalled, leader))
     writer.create("/value")
 
-    observer.set_sync_delay(5)
-    writer.pipeline([wire.set_data("/value", bytes(100_000))] * 850)
+    stalled.set_sync_delay(5)
+    writer.pipeline([wire.set_data("/value", bytes(100_000))] * writes)
     writer.create("/last")
     wait("the last write to arrive", lambda: client.exists("/last"))
 
-    observer.process.terminate()
-    wait("the warning", lambda: "stopping although the transaction log is" in observer.log.read_text())
-    observer.set_sync_delay(0)
-    equal(observer.process.wait(60), 0)
+    stalled.process.terminate()
+    wait("the warning", lambda: "stopping although the transaction log is" in stalled.log.read_text())
+    stalled.set_sync_delay(0)
+    equal(stalled.process.wait(60), 0)
 
-    observer.start().ready()
-    assert observer.client().exists("/last")
-    equal(observer.mntr("wounded"), 0)
+    stalled.start().ready()
+    assert stalled.client().exists("/last")
+    equal(stalled.mntr("wounded"), 0)
+
+
+def test_a_stop_does_not_wait_for_the_backlog_of_zookeepers_observer(scope):
+    *_, leader, observer = start(scope, "ooj", limit_mib=256, observers=1)
+    check_stop_abandons_backlog(observer, leader, 850)
+
+
+def test_a_stop_does_not_wait_for_the_backlog_of_a_follower(scope):
+    follower, _, leader = start(scope, "ooo", limit_mib=4096)
+    check_stop_abandons_backlog(follower, leader, 550)
 
 
 def test_a_stop_logs_the_backlog_up_to_the_newest_snapshot(scope):

@@ -250,7 +250,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "maxBatchSize",
         int(Unit::Count, 0, 1000),
-        "Maximum transactions per fsync; 0 is unlimited.",
+        "Maximum transactions per fsync, except in elections and stops; 0 is unlimited.",
     ),
     d(
         "java.net.preferIPv4Stack",

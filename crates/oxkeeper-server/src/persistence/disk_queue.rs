@@ -156,6 +156,7 @@ impl DiskQueue {
     pub(crate) fn hurry(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.hurried = !waiting.requests.is_empty();
+        waiting.awaited = 0;
         self.wake.notify_one();
     }
 
@@ -182,7 +183,7 @@ impl DiskQueue {
     /// Lets the next batch grow, and returns its size. An election's requests end the wait.
     pub(super) fn gather(&self, wait: Wait, synced: Instant) -> usize {
         let mut waiting = lock(&self.waiting);
-        if waiting.is_only_logging() {
+        if waiting.is_only_logging() && !waiting.hurried {
             waiting.awaited = wait.count;
         }
 

@@ -41,12 +41,15 @@ use oxkeeper_storage::recovery::startup::{RecoverOptions, recover};
 use oxkeeper_storage::snapshot::{SnapshotDigest, Trailers};
 use oxkeeper_storage::{Persister, StorageError, StorageResult, snapshot};
 use oxkeeper_tree::Tree;
-use oxkeeper_types::Epoch;
 use oxkeeper_types::persist::{Persist, Persisted};
+use oxkeeper_types::{Epoch, Millis, Zxid};
 use std::path::Path;
 
 /// The polling interval while the core drops the tree.
 const DROP_POLL: Duration = Duration::from_millis(1);
+
+/// How long a stop may spend on a backlog that it could abandon.
+const STOP_PATIENCE: Millis = Millis(2000);
 
 /// The state of the disk thread.
 pub struct DiskThread {
@@ -138,10 +141,10 @@ impl DiskThread {
         }
     }
 
-    /// Waits for the metadata thread. Call this before any request but an append or a roll, so that
-    /// an older update cannot overwrite what it records.
-    fn flush_metadata(&self) -> Result<(), Halted> {
-        self.queue.metadata.flush();
+    /// Call this before any request but an append or a roll. Each of those rewrites `.lastSynced`,
+    /// which an older update must not overwrite. A new log stays pending for `.history`.
+    fn take_over_metadata(&self) -> Result<(), Halted> {
+        self.queue.metadata.cancel();
         self.check_running()
     }
 
@@ -188,7 +191,7 @@ impl DiskThread {
             }
         }
 
-        self.flush_metadata()
+        self.take_over_metadata()
     }
 
     fn check_running(&self) -> Result<(), Halted> {
@@ -199,23 +202,17 @@ impl DiskThread {
         }
     }
 
-    /// A stop does not wait for an extended backlog, on which no quorum has counted. But the log
-    /// must reach the newest snapshot, and a new epoch must be stored, or ZooKeeper could not take
-    /// over the files. `rest` is the end of the current batch.
+    /// A stop abandons a backlog that a slow disk would take long to log, as a crash would. `rest`
+    /// is the end of the current batch.
     fn check_stop_is_prompt(&self, rest: &[Persist]) -> Result<(), Halted> {
         let history = &self.server.history;
         let backlog = &history.backlog;
 
         // Read after the stop, when no further snapshot can succeed.
-        let is_after_snapshot = || {
-            let snapshot = history.begun_snapshot.load(SeqCst);
-            matches!(rest[0], Persist::Append { zxid, .. } if zxid.0 > snapshot)
-        };
-
-        let may_abandon = backlog.bytes() > backlog.overrun_bytes()
+        let snapshot = || Zxid(history.begun_snapshot.load(SeqCst));
+        let may_abandon = backlog.bytes() as u64 > backlog.loggable_within(STOP_PATIENCE)
             && self.queue.is_stopped_with_only_appends()
-            && rest.iter().all(is_logging)
-            && is_after_snapshot();
+            && is_expendable(rest, snapshot());
         if !may_abandon {
             return Ok(());
         }
@@ -258,7 +255,7 @@ impl DiskThread {
 
     /// Stores a new current epoch, together with the `.history` that must precede it.
     fn enter_epoch(&mut self, epoch: Epoch) -> Result<(), Halted> {
-        self.flush_metadata()?;
+        self.take_over_metadata()?;
         let member = &self.server.history.member;
         let stores = member.take_until(|when| when == When::BeforeEpoch(epoch));
         let identity = stores.last().map(|store| store.record.identity);
@@ -333,7 +330,7 @@ impl DiskThread {
     /// only transactions.
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
         if !batch.iter().all(is_logging) {
-            self.flush_metadata()?;
+            self.take_over_metadata()?;
         }
 
         self.persister.roll_at(self.roll_bytes());
@@ -415,7 +412,7 @@ impl DiskThread {
             "truncating the uncommitted transactions after {zxid}"
         ));
 
-        self.flush_metadata()?;
+        self.take_over_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
@@ -545,7 +542,7 @@ impl DiskThread {
         let zxid = tree.last_processed();
         let trailers = self.trailers_of(&tree);
 
-        self.flush_metadata()?;
+        self.take_over_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
@@ -585,6 +582,13 @@ impl DiskThread {
         });
         Ok(())
     }
+}
+
+/// Whether ZooKeeper could take over the files without these last requests. It needs a log that
+/// reaches the newest `snapshot`, and the epoch of the last transaction.
+fn is_expendable(rest: &[Persist], snapshot: Zxid) -> bool {
+    matches!(rest[0], Persist::Append { zxid, .. } if zxid > snapshot)
+        && rest.iter().all(is_logging)
 }
 
 /// Ends `batch` with the request that brings it to `bytes_max`, and returns the later requests.
@@ -676,6 +680,35 @@ mod tests {
         fn enter(&self, _: &span::Id) {}
 
         fn exit(&self, _: &span::Id) {}
+    }
+
+    fn append(zxid: i64) -> Persist {
+        let txn = bytes::Bytes::new();
+        let zxid = Zxid(zxid);
+        Persist::Append { zxid, txn }
+    }
+
+    #[test]
+    fn a_stop_needs_the_log_up_to_the_snapshot() {
+        let rest = [append(7), append(8), Persist::RollLog];
+
+        assert!(is_expendable(&rest, Zxid(6)));
+        assert!(!is_expendable(&rest, Zxid(7)));
+    }
+
+    #[test]
+    fn a_stop_needs_an_epoch_in_the_batch_or_in_the_queue() {
+        let epochs = [Persist::AcceptedEpoch, Persist::CurrentEpoch].map(|new| new(Epoch(2)));
+        for epoch in epochs {
+            assert!(!is_expendable(&[append(7), epoch.clone()], Zxid(6)));
+
+            let queue = DiskQueue::default();
+            queue.put(&mut vec![append(8)], &mut Default::default());
+            queue.stop();
+            assert!(queue.is_stopped_with_only_appends());
+            queue.put(&mut vec![epoch], &mut Default::default());
+            assert!(!queue.is_stopped_with_only_appends());
+        }
     }
 
     #[test]

@@ -33,10 +33,12 @@ impl MetadataQueue {
         self.changed.notify_all();
     }
 
-    /// Waits until every update is written, or the queue is stopped.
-    pub(crate) fn flush(&self) {
+    /// Discards the update that waits, and waits for the one being written unless the queue is
+    /// stopped.
+    pub(crate) fn cancel(&self) {
         let mut state = lock(&self.state);
-        while (state.waiting.is_some() || state.is_writing) && !state.is_stopped {
+        state.waiting = None;
+        while state.is_writing && !state.is_stopped {
             state = self
                 .changed
                 .wait(state)
