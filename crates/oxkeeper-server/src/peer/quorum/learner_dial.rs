@@ -178,6 +178,11 @@ impl Dial {
                 return;
             }
 
+            let mut pause = options.leader_retry_delay;
+            if tries + 1 >= TRIES_MIN {
+                pause = pause.max(RETRY_DELAY_MIN);
+            }
+
             let log_in = |(socket, address)| {
                 self.shared.auth.initiate(
                     &socket,
@@ -206,16 +211,12 @@ impl Dial {
                         "no connection to the {role} at {endpoint}, try {} of {tries_max}: {error}",
                         tries + 1
                     );
-                    if tries + 1 == tries_max || left <= options.leader_retry_delay {
+                    if tries + 1 == tries_max || left <= pause {
                         return;
                     }
                 }
             }
 
-            let mut pause = options.leader_retry_delay;
-            if tries + 1 >= TRIES_MIN {
-                pause = pause.max(RETRY_DELAY_MIN);
-            }
             if !self.shared.core.supervisor.sleep(pause) {
                 return;
             }
