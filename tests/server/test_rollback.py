@@ -572,6 +572,13 @@ def test_missing_epoch(server):
     assert_takeover(server, client, "acceptedEpoch")
 
 
+@full
+def test_standalone_data_of_a_new_member(server):
+    client = run_oxkeeper(server)
+    server.configure("standaloneEnabled=false", server.member())
+    assert_takeover(server, client, GO)
+
+
 def test_epoch_older_than_the_log(server):
     """As after a crash during synchronisation."""
     server.configure("standaloneEnabled=false", server.member())

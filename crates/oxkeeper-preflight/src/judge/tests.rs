@@ -448,6 +448,18 @@ fn unread_flags_of_the_next_start_prevent_a_go_unless_oxkeeper_stays() {
 }
 
 #[test]
+fn a_lagging_log_is_not_blamed_on_the_configuration() {
+    let mut facts = World::new(None, false).facts(View::without(&[]));
+    let contents = &mut facts.data.as_mut().unwrap().contents;
+    contents.as_mut().unwrap().last = Zxid(ZXID.0 - 1);
+
+    let report = judge(&facts);
+    let failures = Vec::from_iter(report.messages(Status::Fail));
+    assert_eq!(failures.len(), 1);
+    assert!(failures[0].ends_with("check its disk and try again"));
+}
+
+#[test]
 fn an_observed_difference_cannot_be_accepted() {
     let view = View::without(&[Source::Admin, Source::Conf, Source::Process]);
 

@@ -208,7 +208,11 @@ fn irregularities(
             all.push(Irregularity::MalformedEpoch(name));
         }
     }
-    if recovered.last.0 > 0 {
+    // ZooKeeper derives both epochs of a new member in the same way.
+    let is_new_member = [ACCEPTED_EPOCH, CURRENT_EPOCH, LAST_SYNCED]
+        .iter()
+        .all(|name| !dirs.snapshots.join(name).exists());
+    if recovered.last.0 > 0 && !is_new_member {
         let derived = report.epochs_derived.iter();
         all.extend(derived.map(|(name, _)| Irregularity::StaleEpoch(name.to_string())));
     }
