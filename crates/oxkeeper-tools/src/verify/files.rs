@@ -1,12 +1,14 @@
 //! Checks each file on its own, and describes its content or corruption.
 
 use super::progress;
+use indicatif::ProgressBar;
 use oxkeeper_storage::epoch_file::read_epoch;
 use oxkeeper_storage::frozen_view::freeze;
 use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened, Stop};
 use oxkeeper_storage::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, LogFile, SnapshotFile, is_tmp_name, list_snapshots,
 };
+use oxkeeper_storage::recovery::degraded::is_loss;
 use oxkeeper_storage::snapshot::{looks_valid, verify};
 use oxkeeper_storage::{Dirs, Disk, StorageError, StorageResult};
 use serde::{Serialize, Serializer};
@@ -52,7 +54,10 @@ impl FileReport {
 /// Snapshots newest first, logs oldest first, then the epochs.
 pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let (bar, disk) = progress::track(progress::FILES);
-    let disk = &freeze(disk, dirs)?;
+    check_on(&freeze(disk, dirs)?, dirs, &bar)
+}
+
+fn check_on(disk: &dyn Disk, dirs: &Dirs, bar: &ProgressBar) -> StorageResult<Vec<FileReport>> {
     let snapshots = list_snapshots(disk, &dirs.snapshots)?;
     let logs = super::logs(disk, dirs)?;
     bar.set_length(
@@ -67,11 +72,19 @@ pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let mut done = 0;
     let snapshots = snapshots
         .iter()
-        .map(|file| (check_snapshot(disk, file), file.length));
-    for (report, length) in
-        snapshots.chain(logs.iter().map(|file| (check_log(disk, file), file.length)))
-    {
-        found.push(report?);
+        .map(|file| (&file.path, file.length, check_snapshot(disk, file)));
+    let logs = logs
+        .iter()
+        .map(|file| (&file.path, file.length, check_log(disk, file)));
+    for (path, length, report) in snapshots.chain(logs) {
+        found.push(match report {
+            // A bad sector must not hide the state of the other files.
+            Err(ref error @ StorageError::Io { ref source, .. }) if is_loss(error) => {
+                let what = format!("{source}. Check the disk and the kernel log");
+                FileReport::new(path, State::Damaged, what)
+            }
+            report => report?,
+        });
         // The padding of a log is not read.
         done += length;
         bar.set_position(done);
@@ -185,4 +198,28 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
         ),
     };
     Ok(FileReport::new(&file.path, state, what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_storage::fault_disk::FaultDisk;
+    use oxkeeper_storage::log::format;
+    use oxkeeper_types::Zxid;
+
+    #[test]
+    fn a_bad_sector_counts_against_its_file_only() {
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
+        disk.create_dir_all(&dirs.logs).unwrap();
+        for first in [1, 5] {
+            let log = disk.create(&dirs.log_path(Zxid(first))).unwrap();
+            log.write_at(0, &format::header()).unwrap();
+        }
+        disk.make_unreadable(&dirs.log_path(Zxid(1)), 0);
+
+        let found = check_on(&disk, &dirs, &ProgressBar::hidden()).unwrap();
+        let states = Vec::from_iter(found.iter().map(|report| report.state));
+        assert_eq!(states, [State::Damaged, State::Whole]);
+    }
 }

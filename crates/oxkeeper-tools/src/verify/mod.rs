@@ -15,7 +15,7 @@ use oxkeeper_storage::frozen_view::freeze;
 use oxkeeper_storage::internal::{fit_advice, pending_warning};
 use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
 use oxkeeper_storage::recovery::accept_loss::{accept_loss_after, last_kept, last_recoverable};
-use oxkeeper_storage::recovery::degraded::is_degraded;
+use oxkeeper_storage::recovery::degraded::{is_degraded, is_loss};
 use oxkeeper_storage::recovery::identity::has_data;
 use oxkeeper_storage::recovery::resolve::{ZOO_CFG, quoted_path};
 use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
@@ -192,7 +192,7 @@ fn inspect_once(server: &ServerFiles, config: &str, served: bool) -> Result<Repo
     ) {
         Ok(recovered) if recovered.report.wound.is_some() => {
             match last_recoverable(disk, &server.dirs, &options) {
-                Err(error @ StorageError::Io { .. }) => return Err(error),
+                Err(error @ StorageError::Io { .. }) if !is_loss(&error) => return Err(error),
                 kept => Start::degraded(&recovered, kept.ok()),
             }
         }
