@@ -69,6 +69,8 @@ type Names = BTreeMap<OsString, u64>;
 
 #[derive(Default)]
 struct State {
+    /// A file that may not be opened.
+    forbidden: Option<PathBuf>,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
     names: Names,
@@ -139,6 +141,11 @@ impl FaultDisk {
     pub fn fail_call(&self, nth: u64, fault: Fault) {
         let mut state = self.lock();
         state.planned = Some((state.calls + nth, fault));
+    }
+
+    #[cfg(test)]
+    pub(crate) fn forbid(&self, path: &Path) {
+        self.lock().forbidden = Some(path.to_path_buf());
     }
 
     /// The process stops now: all later calls fail until [`FaultDisk::crash`].
@@ -568,7 +575,12 @@ impl Disk for FaultDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let id = self.lock().inode_of(path)?;
+        let state = self.lock();
+        if state.forbidden.as_deref() == Some(path) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+
+        let id = state.inode_of(path)?;
         Ok(Box::new(FaultFile {
             disk: self.clone(),
             id,

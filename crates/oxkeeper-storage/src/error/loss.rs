@@ -30,9 +30,13 @@ pub fn is_loss(refusal: &StorageError) -> bool {
 
 /// Whether the error concerns only one file, and is harmless if the server can do without it.
 pub(crate) fn is_unreadable(error: &StorageError) -> bool {
-    let is_denied = matches!(error, StorageError::Io { action: "open", source, .. }
-        if source.kind() == io::ErrorKind::PermissionDenied);
-    is_denied || is_loss(error)
+    is_denied(error) || is_loss(error)
+}
+
+/// Whether the server lacks the permission to open a file.
+pub(crate) fn is_denied(error: &StorageError) -> bool {
+    matches!(error, StorageError::Io { action: "open", source, .. }
+        if source.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// Whether the error indicates an unreadable sector, or corruption detected by the file system.

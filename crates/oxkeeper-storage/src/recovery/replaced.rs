@@ -5,7 +5,7 @@
 
 use super::history_file::{HISTORY_FILE, PAIRING_FILE};
 use crate::disk::Disk;
-use crate::error::loss::is_bad_medium;
+use crate::error::loss::{is_bad_medium, is_denied};
 use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::ends_by;
 use crate::log::{LogReader, format};
@@ -226,12 +226,17 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         .filter(|log| !ends_by(disk, log, new_last).unwrap_or(false))
         .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
+    let covered = covered_files(disk, dirs)?;
 
     let fill = |replaced: &Replaced| {
         for path in files.iter().chain(&state).filter(|path| disk.exists(path)) {
             let to = replaced.destination(dirs, path);
             if truncated == Some(path) || disk.link(path, &to).is_err() {
-                copy(disk, path, &to)?;
+                match copy(disk, path, &to) {
+                    // Another user's old file. The copy recovers the same tree without it.
+                    Err(error) if is_denied(&error) && covered.contains(path) => {}
+                    result => result?,
+                }
             }
         }
         Ok(())
@@ -240,6 +245,20 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
     Replaced::create(disk, dirs, newest)?
         .filled(disk, fill)
         .map(Some)
+}
+
+/// The snapshots and logs that a recovery from the newest snapshot does not read.
+fn covered_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Vec<PathBuf>> {
+    let snapshots = list_snapshots(disk, &dirs.snapshots)?;
+    let Some((newest, older)) = snapshots.split_first() else {
+        return Ok(Vec::new());
+    };
+
+    let logs = list_logs(disk, &dirs.logs)?;
+    let needed = logs_from(&logs, Zxid(newest.zxid.0.saturating_add(1))).len();
+    let old_logs = logs[..logs.len() - needed].iter().map(|log| &log.path);
+    let old_snapshots = older.iter().map(|snapshot| &snapshot.path);
+    Ok(old_logs.chain(old_snapshots).cloned().collect())
 }
 
 /// Logs newest first, then snapshots newest first, so that removing them in order leaves a prefix
@@ -327,6 +346,7 @@ mod tests {
     use crate::RealDisk;
     use crate::fault_disk::FaultDisk;
     use crate::log::truncate::truncate_log;
+    use crate::names::Compression;
     use std::fs;
     use std::os::unix::fs::MetadataExt;
 
@@ -377,6 +397,24 @@ mod tests {
             let expected = if is_linked { &records } else { &content };
             assert_eq!(fs::read(&copy).unwrap(), *expected);
             assert_eq!(copy.metadata().unwrap().nlink() == 2, is_linked);
+        }
+    }
+
+    #[test]
+    fn a_copy_omits_a_forbidden_file_only_if_the_newest_snapshot_covers_it() {
+        let (original, dirs, old_log) = disk_with_log();
+        let snapshot = |zxid| dirs.snapshot_path(Zxid(zxid), Compression::None);
+        for path in [snapshot(0), snapshot(4), dirs.log_path(Zxid(5))] {
+            write(&original, &path, &mut &[7][..]).unwrap();
+        }
+
+        for path in original.files().into_keys() {
+            let disk = original.copy();
+            disk.forbid(&path);
+
+            let is_covered = path == old_log || path == snapshot(0);
+            let copied = keep_all(&disk, &dirs, Zxid(9)).map(|_| disk.files().len() - 4);
+            assert_eq!(copied.ok(), is_covered.then_some(3), "{path:?}");
         }
     }
 
