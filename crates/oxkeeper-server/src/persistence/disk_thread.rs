@@ -141,8 +141,9 @@ impl DiskThread {
         }
     }
 
-    /// Call this before any request but an append or a roll. Each of those rewrites `.lastSynced`,
-    /// which an older update must not overwrite. A new log stays pending for `.history`.
+    /// Call this before a step that rewrites `.lastSynced` itself, so that an older update cannot
+    /// overwrite it. That is every step but an append or a roll. A new log stays pending for
+    /// `.history`.
     fn take_over_metadata(&self) -> Result<(), Halted> {
         self.queue.metadata.cancel();
         self.check_running()
