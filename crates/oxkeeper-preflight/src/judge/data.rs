@@ -164,10 +164,14 @@ fn is_running_servers(case: &Case, data: &Data, contents: &Contents, out: &mut S
         _ => return true,
     };
 
+    if open_logs == Some(&LogDir::Configured) {
+        out.fail(format!(
+            "{evidence}; its log lags, so check its disk and try again"
+        ));
+        return false;
+    }
+
     let remedy = match process.and_then(|process| process.working_dir.as_ref()) {
-        _ if open_logs == Some(&LogDir::Configured) => {
-            "its log lags, so check its disk and try again".into()
-        }
         Some(dir) if data.logs.is_relative() => format!(
             "make dataDir and dataLogDir absolute; that server resolves them in {}",
             dir.display()
