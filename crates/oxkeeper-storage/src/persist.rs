@@ -192,9 +192,23 @@ impl Persister {
 
     /// Closes the log cleanly and releases its unused preallocated space.
     pub fn close(&mut self) -> StorageResult<()> {
+        self.close_with(None)
+    }
+
+    /// Like [`Persister::close`], and stores `history` with the same syncs. Not API.
+    #[doc(hidden)]
+    pub fn close_with(&mut self, history: Option<&HistoryRecord>) -> StorageResult<()> {
         self.guarded(|log| {
             log.roll()?;
-            log.record_synced(|_| {})
+
+            let mut files = Vec::from_iter(log.change_synced(|_| {})?);
+            if let Some(history) = history {
+                files.push(history.prepare(&**log.disk(), &log.dirs)?);
+            }
+            if files.is_empty() {
+                return Ok(());
+            }
+            replace_files(&**log.disk(), &log.dirs.snapshots, &files)
         })
     }
 

@@ -498,6 +498,30 @@ fn crash_in_epoch_change(nth: u64, loss: Loss) -> (bool, [i64; 5]) {
 }
 
 #[test]
+fn a_crash_in_a_clean_stop_never_leaves_history_ahead_of_last_synced() {
+    let mut states = std::collections::BTreeSet::new();
+    for (loss, nth) in (0..10).flat_map(|seed| (1..20).map(move |nth| (Loss::Random(seed), nth))) {
+        let World { disk, dirs, .. } = World::new(0);
+        let options = LogOptions::default();
+        let mut log = LogWriter::new(Arc::new(disk.clone()), dirs.clone(), options, Zxid::ZERO);
+        log.keep_last_synced(Epoch(0), Epoch(0)).unwrap();
+        log.restart_after(Zxid(7)).unwrap();
+        let mut history = HistoryRecord::default();
+        history.committed = Zxid(7);
+
+        disk.fail_call(nth, Fault::Stop);
+        let is_complete = Persister::new(log).close_with(Some(&history)).is_ok();
+        disk.crash(loss);
+
+        let last = LastSynced::read(&disk, &dirs).unwrap().last;
+        let stored = HistoryRecord::load(&disk, &dirs.snapshots).unwrap();
+        assert!(!is_complete || stored == Some(history), "call {nth}");
+        states.insert((last.0, stored.is_some()));
+    }
+    assert_eq!(Vec::from_iter(states), [(0, false), (7, false), (7, true)]);
+}
+
+#[test]
 fn a_crash_at_any_point_of_an_epoch_change_keeps_the_order_of_its_files() {
     let losses = [Loss::Nothing, Loss::Everything]
         .into_iter()

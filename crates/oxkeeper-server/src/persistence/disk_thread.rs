@@ -87,24 +87,22 @@ impl DiskThread {
         self.queue.metadata.stop();
         self.core.supervisor.join(metadata_thread);
 
-        if written.is_ok() {
+        if written.and_then(|()| self.check_running()).is_ok() {
             self.close();
         }
     }
 
-    /// No acknowledged write depends on either step, so a full disk does not fail a clean stop.
+    /// No acknowledged write depends on this, so a full disk does not fail a clean stop.
     fn close(mut self) {
-        if let Err(error) = self.persister.close() {
-            tracing::warn!(
-                "cannot close the transaction log cleanly; the next start will recover it: {error}"
-            );
-        }
-
         let member = &self.server.history.member;
         let mut stores = member.take_until(|when| when == When::AtStop);
         stores.extend(member.take_due());
-        if let Err(error) = history_file::store(&self.server, stores, false) {
-            tracing::warn!("cannot record the last commit in .history: {error}");
+
+        let close = |history: Option<&_>| self.persister.close_with(history);
+        if let Err(error) = history_file::store_with(&self.server, stores, false, close) {
+            tracing::warn!(
+                "cannot close the transaction log cleanly; the next start will recover it: {error}"
+            );
         }
     }
 
@@ -192,7 +190,7 @@ impl DiskThread {
             }
         }
 
-        self.take_over_metadata()
+        Ok(())
     }
 
     fn check_running(&self) -> Result<(), Halted> {

@@ -84,7 +84,8 @@ pub(super) fn run(queue: &MetadataQueue, server: &StorageContext, supervisor: &S
             );
             supervisor.fail(FailureKind::Disk, message);
         }
-        if supervisor.is_halted() {
+        // A clean stop writes `.history` itself.
+        if supervisor.is_halted() || lock(&queue.state).is_stopped {
             return;
         }
 
