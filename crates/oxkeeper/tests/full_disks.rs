@@ -3,7 +3,7 @@
 
 use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, skip, tree};
 use oxkeeper_client::blocking::Client;
-use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
+use oxkeeper_client::{ClientError, CreateMode, ErrorCode, call};
 use oxkeeper_launcher::records;
 use oxkeeper_proto::client::MultiOp;
 use std::fs::{self, File};
@@ -393,6 +393,51 @@ fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
             );
             trio.kill(full);
         }
+    });
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_member_keeps_a_long_tail_without_space_for_a_copy_of_its_log() {
+    with_own_mounts(|| {
+        let (mut trio, [old_leader, second, third]) = trio("syncLimit=600\n");
+        let data = trio.data(old_leader);
+        let client = trio.client(old_leader);
+        assert!((0..WRITES_PER_VOLUME / 2).all(|_| rewrite(&client)));
+
+        // Its transaction exceeds 1 MiB, so a roomy disk would keep the whole log.
+        let value = vec![9; 1_048_530];
+        trio.signal(second, libc::SIGSTOP);
+        trio.signal(third, libc::SIGSTOP);
+        let _pending = client
+            .send(call::set_data("/node", Some(&value), -1))
+            .unwrap();
+        let has_value = |log: &Path| {
+            let bytes = fs::read(log).unwrap();
+            bytes.split(|byte| *byte != 9).any(|run| run == value)
+        };
+        eventually("the leader has logged it", || {
+            has_value(files(&data, "log.").last().unwrap())
+        });
+        for id in [old_leader, second, third] {
+            trio.kill(id);
+        }
+
+        trio.start_again(second);
+        trio.start_again(third);
+        trio.wait_for_leader(2);
+        create(&trio.client(second), &["/later"]);
+
+        fs::write(data.join("spare"), vec![1; 2 << 20]).unwrap();
+        fill(&data);
+        fs::remove_file(data.join("spare")).unwrap();
+        trio.start_again(old_leader);
+        trio.wait_for_leader(3);
+        assert_eq!(tree(&trio.client(old_leader))["/node"], [7; VALUE_BYTES]);
+
+        let copy = fs::read_dir(&files(&data, "replaced-")[0]).unwrap();
+        let kept = Vec::from_iter(copy.map(|file| file.unwrap().path()));
+        assert!(kept.len() == 1 && has_value(&kept[0]), "{kept:?}");
     });
 }
 

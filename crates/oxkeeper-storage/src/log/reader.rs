@@ -272,6 +272,12 @@ impl LogFileReader {
         }))
     }
 
+    /// Whether the records end cleanly at `stop`, where this reader stands.
+    pub(crate) fn has_only_zeros_after(&mut self, stop: &Stop) -> StorageResult<bool> {
+        Ok(matches!(stop, Stop::Clean { .. })
+            && self.look_beyond(u64::MAX)?.written_end == stop.offset())
+    }
+
     /// Skips a valid record, and returns the start of its body.
     fn skip_large(&mut self, head: &[u8], length: usize) -> StorageResult<RawRecord> {
         let offset = self.offset;

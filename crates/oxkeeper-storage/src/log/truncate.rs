@@ -189,10 +189,8 @@ pub(crate) fn ends_by(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResu
     loop {
         match reader.read_next()? {
             Next::Record(record) if record.zxid <= zxid => {}
-            Next::Stop(Stop::Clean { offset }) => {
-                return Ok(reader.look_beyond(u64::MAX)?.written_end == offset);
-            }
-            _ => return Ok(false),
+            Next::Record(_) => return Ok(false),
+            Next::Stop(stop) => return reader.has_only_zeros_after(&stop),
         }
     }
 }

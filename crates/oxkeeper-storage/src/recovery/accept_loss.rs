@@ -9,7 +9,7 @@ use crate::epoch_file::read_epoch;
 use crate::error::loss::is_loss;
 use crate::error::{StorageError, StorageResult};
 use crate::log::format::HEADER_BYTES;
-use crate::log::reader::{LogFileReader, Next, Opened, Stop};
+use crate::log::reader::{LogFileReader, Next, Opened};
 use crate::log::truncate::{cut, remove_durably};
 use crate::names::{CURRENT_EPOCH, Dirs, list_logs, list_snapshots, tmp_name};
 use crate::overlay_disk::OverlayDisk;
@@ -295,15 +295,12 @@ fn kept_part(disk: &dyn Disk, path: &Path, last: Zxid, is_end: bool) -> StorageR
                 };
             }
             Next::Record(_) => keeps_some = true,
-            Next::Stop(stop) => {
-                let offset = stop.offset();
-                let is_clean = matches!(stop, Stop::Clean { .. })
-                    && reader.look_beyond(u64::MAX)?.written_end == offset;
-                if is_end && !is_clean {
-                    break Kept::Prefix { bytes: offset };
-                }
-                break Kept::Everything;
+            Next::Stop(stop) if is_end && !reader.has_only_zeros_after(&stop)? => {
+                break Kept::Prefix {
+                    bytes: stop.offset(),
+                };
             }
+            Next::Stop(_) => break Kept::Everything,
         }
     };
 

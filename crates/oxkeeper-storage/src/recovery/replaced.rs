@@ -10,20 +10,21 @@ use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::ends_by;
 use crate::log::{LogReader, format};
 use crate::names::{
-    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots,
-    log_name, logs_from,
+    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, LogFile, list_logs,
+    list_snapshots, logs_from,
 };
 use crate::snapshot::compression::{FileSink, FileSource};
 use oxkeeper_types::Zxid;
 use std::fmt;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const PREFIX: &str = "replaced-";
 
 /// A longer tail is kept with the snapshots that it builds on, so that its tree can be recovered.
-const TAIL_BYTES_MAX: usize = 1 << 20;
+const TAIL_BYTES_MAX: u64 = 1 << 20;
 
 /// Where replaced files are now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,75 +164,118 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
 /// ends at `new_last`. The originals stay in place. `None` if the files hold nothing after
 /// `shared`.
 ///
-/// A short tail is kept alone, because an ordinary failover can leave one. [`Zxid::NONE`] keeps
-/// everything.
+/// A short tail is kept alone, because an ordinary failover can leave one. So is a longer one if
+/// the disk has no space for a copy of its log. [`Zxid::NONE`] keeps everything.
 pub fn keep_after(
     disk: &Arc<dyn Disk>,
     dirs: &Dirs,
     shared: Zxid,
     new_last: Zxid,
 ) -> StorageResult<Option<Replaced>> {
-    match short_tail(disk, dirs, shared) {
-        Some(tail) if tail.is_empty() => Ok(None),
-        Some(tail) => {
-            let mut log = format::header().to_vec();
-            for body in &tail {
-                format::write_record(&mut log, body);
-            }
-            let first = format::body_zxid(&tail[0]);
-            let last = format::body_zxid(&tail[tail.len() - 1]);
-
-            let fill =
-                |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
-            Replaced::create(&**disk, dirs, last)?
-                .filled(&**disk, fill)
-                .map(Some)
-        }
-        None => keep_all(&**disk, dirs, new_last),
+    if let Some(tail) = find_tail(disk, dirs, shared, TAIL_BYTES_MAX) {
+        return keep_tail(disk, dirs, tail);
     }
+
+    let truncated = truncated_log(&**disk, dirs, new_last)?;
+    if let (Some(log), Some(space)) = (&truncated, disk.space(&dirs.logs))
+        && log.length + space.margin() > space.free
+        && let Some(tail) = find_tail(disk, dirs, shared, log.length)
+    {
+        return keep_tail(disk, dirs, tail);
+    }
+
+    keep_all(&**disk, dirs, truncated.map(|log| log.path))
 }
 
-/// The transactions after `shared`, if they are few, readable, and in no snapshot.
-fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<bytes::Bytes>> {
+/// The zxids after `shared`, if their transactions are readable, in no snapshot, and no larger
+/// than `bytes_max`.
+fn find_tail(
+    disk: &Arc<dyn Disk>,
+    dirs: &Dirs,
+    shared: Zxid,
+    bytes_max: u64,
+) -> Option<RangeInclusive<Zxid>> {
     let snapshots = list_snapshots(&**disk, &dirs.snapshots).ok()?;
     if shared == Zxid::NONE || snapshots.iter().any(|snapshot| snapshot.zxid > shared) {
         return None;
     }
 
-    let mut reader = LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?;
-    let mut tail = Vec::new();
+    let next = Zxid(shared.0 + 1);
+    let mut reader = LogReader::open(disk.clone(), &dirs.logs, next).ok()?;
+    let mut first = None;
+    let mut last = shared;
     let mut bytes = 0;
     while let Some(record) = reader.read_next().ok()? {
-        bytes += record.body.len();
-        if bytes > TAIL_BYTES_MAX {
+        bytes += record.body.len() as u64;
+        if bytes > bytes_max {
             return None;
         }
-        tail.push(record.body);
+        first.get_or_insert(record.zxid);
+        last = record.zxid;
     }
 
-    Some(tail)
+    Some(first.unwrap_or(next)..=last)
 }
 
-fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Option<Replaced>> {
+/// Writes these last transactions to a log of their own.
+fn keep_tail(
+    disk: &Arc<dyn Disk>,
+    dirs: &Dirs,
+    tail: RangeInclusive<Zxid>,
+) -> StorageResult<Option<Replaced>> {
+    if tail.is_empty() {
+        return Ok(None);
+    }
+
+    let (first, last) = tail.into_inner();
+    let mut reader = LogReader::open(disk.clone(), &dirs.logs, first)?;
+    let fill = |to: &Replaced| {
+        let path = to.0.log_path(first);
+        let failed = |error| StorageError::io("write", &path, error);
+        let mut sink = create(&**disk, &path)?;
+
+        let mut bytes = format::header().to_vec();
+        while let Some(record) = reader.read_next()? {
+            format::write_record(&mut bytes, &record.body);
+            sink.write_all(&bytes).map_err(failed)?;
+            bytes.clear();
+        }
+        sink.finish().map(drop).map_err(failed)
+    };
+
+    Replaced::create(&**disk, dirs, last)?
+        .filled(&**disk, fill)
+        .map(Some)
+}
+
+/// The log that is shortened in place, by a truncation and also before a snapshot's installation.
+fn truncated_log(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Option<LogFile>> {
+    let logs = list_logs(disk, &dirs.logs)?;
+    let log = logs_from(&logs, new_last)
+        .first()
+        .filter(|log| log.first <= new_last)
+        .filter(|log| !ends_by(disk, log, new_last).unwrap_or(false));
+    Ok(log.cloned())
+}
+
+/// Links every file but the `truncated` one, because a link would share its loss.
+fn keep_all(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    truncated: Option<PathBuf>,
+) -> StorageResult<Option<Replaced>> {
     let (files, newest) = data_files(disk, dirs)?;
     if files.is_empty() {
         return Ok(None);
     }
 
-    // A truncation shortens this file in place, which a link would share.
-    let logs = list_logs(disk, &dirs.logs)?;
-    let truncated = logs_from(&logs, new_last)
-        .first()
-        .filter(|log| log.first <= new_last)
-        .filter(|log| !ends_by(disk, log, new_last).unwrap_or(false))
-        .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
     let covered = covered_files(disk, dirs)?;
 
     let fill = |replaced: &Replaced| {
         for path in files.iter().chain(&state).filter(|path| disk.exists(path)) {
             let to = replaced.destination(dirs, path);
-            if truncated == Some(path) || disk.link(path, &to).is_err() {
+            if truncated.as_ref() == Some(path) || disk.link(path, &to).is_err() {
                 match copy(disk, path, &to) {
                     // Another user's old file. The copy recovers the same tree without it.
                     Err(error) if is_denied(&error) && covered.contains(path) => {}
@@ -320,11 +364,14 @@ fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResul
     write_readable().map_err(|e| StorageError::io("write", to, e))
 }
 
+fn create(disk: &dyn Disk, path: &Path) -> StorageResult<FileSink> {
+    disk.create(path)
+        .map(FileSink::new)
+        .map_err(|e| StorageError::io("create", path, e))
+}
+
 fn write(disk: &dyn Disk, path: &Path, content: &mut dyn Read) -> StorageResult<()> {
-    let mut sink = FileSink::new(
-        disk.create(path)
-            .map_err(|e| StorageError::io("create", path, e))?,
-    );
+    let mut sink = create(disk, path)?;
     io::copy(content, &mut sink)
         .and_then(|_| sink.finish())
         .map(drop)
@@ -364,7 +411,7 @@ mod tests {
         let (disk, dirs, log) = disk_with_log();
         disk.make_unreadable(&log, 600);
 
-        let kept = keep_all(&disk, &dirs, Zxid(1)).unwrap().unwrap();
+        let kept = keep_all(&disk, &dirs, None).unwrap().unwrap();
         let copy = kept.destination(&dirs, &log);
         assert_eq!(
             disk.bytes_of(&copy).unwrap(),
@@ -390,7 +437,9 @@ mod tests {
             fs::create_dir_all(&dirs.logs).unwrap();
             fs::write(&log, &content).unwrap();
 
-            let kept = keep_all(&RealDisk, &dirs, Zxid(new_last)).unwrap().unwrap();
+            let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+            let kept = keep_after(&disk, &dirs, Zxid::NONE, Zxid(new_last));
+            let kept = kept.unwrap().unwrap();
             truncate_log(&RealDisk, &dirs.logs, Zxid(new_last)).unwrap();
 
             let copy = kept.destination(&dirs, &log);
@@ -413,7 +462,7 @@ mod tests {
             disk.forbid(&path);
 
             let is_covered = path == old_log || path == snapshot(0);
-            let copied = keep_all(&disk, &dirs, Zxid(9)).map(|_| disk.files().len() - 4);
+            let copied = keep_all(&disk, &dirs, None).map(|_| disk.files().len() - 4);
             assert_eq!(copied.ok(), is_covered.then_some(3), "{path:?}");
         }
     }
@@ -424,7 +473,7 @@ mod tests {
         let before = disk.files();
         disk.set_capacity(Some(2000));
 
-        let error = keep_all(&disk, &dirs, Zxid(1)).err().unwrap().to_string();
+        let error = keep_all(&disk, &dirs, None).err().unwrap().to_string();
         assert!(error.starts_with("cannot write"), "{error}");
         assert_eq!(disk.files(), before);
     }
