@@ -384,6 +384,27 @@ fn a_diverged_member_keeps_a_copy_and_repairs_itself() {
 }
 
 #[test]
+fn a_snapshot_that_truncates_a_long_log_keeps_its_end() {
+    let mut ensemble = Ensemble::with_node("standalone-long", "", "/shared");
+    let one = ensemble.wait_for_leader(3).1[0];
+    ensemble.kill(&[one]);
+
+    // The leader's zxid then lies inside this log.
+    let server = ensemble.trio.standalone(one);
+    let client = server.client();
+    (0..30).for_each(|n| create(&client, &format!("/large{n}"), [7; 100_000]));
+    create(&client, "/alone", b"");
+    drop(client);
+    server.stop();
+    ensemble.create(2, "/later");
+
+    ensemble.start(&[one]);
+    ensemble.wait_for_log(one, "installed the leader's snapshot");
+    ensemble.all_serve(&["/later", "/shared"]);
+    assert!(!copies_with(&ensemble.data(one), "/alone").is_empty());
+}
+
+#[test]
 fn members_with_equal_zxids_compare_their_digests() {
     let mut ensemble = Ensemble::with_node("diverged-leader", "", "/shared");
     ensemble.trio.stop();
