@@ -228,6 +228,24 @@ fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_server_whose_addresses_were_edited_does_not_count_as_stopped() {
+    let (scratch, server) = single("check-edited-addresses", "");
+    create(&server.client(), "/app", "");
+    fs::write(scratch.0.join("data/myid"), "1").unwrap();
+
+    let ports = free_ports(7);
+    let mut lines = format!("initLimit=10\nsyncLimit=5\nclientPort={}\n", ports[6]);
+    for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
+        lines += &format!("server.{id}=127.0.0.1:{}:{}\n", pair[0], pair[1]);
+    }
+
+    // A change in a server's first 10 s could be its entry point's.
+    std::thread::sleep(std::time::Duration::from_secs(11));
+    check(&scratch.config(&lines)).expect("fail ensemble", "stopping it now risks an outage");
+}
+
+#[test]
 fn a_frozen_voter_is_not_verified_unless_that_is_accepted() {
     let mut trio = Trio::start("check-frozen");
     let (_, followers) = trio.wait_for_leader(3);

@@ -14,7 +14,7 @@ mod setup;
 use crate::Request;
 use crate::facts::members::{ClientPort, Ports};
 use crate::facts::running::Running;
-use crate::facts::{Facts, Step, Unloadable};
+use crate::facts::{Fact, Facts, Role, Step, Unloadable};
 use members::Probes;
 use next_start::Prepared;
 use oxkeeper_config::Configuration;
@@ -66,6 +66,7 @@ pub(crate) fn for_check(
     };
 
     running::observe_process(&mut facts, process.as_ref(), &files.dirs.logs);
+    doubt_closed_ports(&mut facts);
     running::observe_settings(&mut facts, &probes, &own, &files.dirs.logs);
     facts.data = Some(data::observe(&facts, &files));
     running::observe_acl(&mut facts, &probes, &own);
@@ -78,6 +79,22 @@ pub(crate) fn for_check(
         facts.members.all.extend(probes.survey_others(step));
     }
     Ok(facts)
+}
+
+/// A running server keeps the addresses with which it was started.
+fn doubt_closed_ports(facts: &mut Facts) {
+    let process = facts.running.process.known();
+    let file = process.and_then(|process| process.file.as_ref());
+    let members = &mut facts.members;
+
+    if file.is_some_and(|file| file.is_edited) && members.role(members.me) == Role::Stopped {
+        let why = "it runs, but not on the addresses of the edited configuration";
+        let ports = Ports {
+            election: Fact::Unknown(why.into()),
+            client: Fact::Unknown(why.into()),
+        };
+        members.all.insert(members.me, ports);
+    }
 }
 
 pub(crate) fn for_trial(config: &Configuration, properties: &[(String, String)]) -> Facts {
