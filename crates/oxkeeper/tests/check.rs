@@ -240,8 +240,6 @@ fn a_server_whose_addresses_were_edited_does_not_count_as_stopped() {
         lines += &format!("server.{id}=127.0.0.1:{}:{}\n", pair[0], pair[1]);
     }
 
-    // A change in a server's first 10 s could be its entry point's.
-    std::thread::sleep(std::time::Duration::from_secs(11));
     check(&scratch.config(&lines)).expect("fail ensemble", "stopping it now risks an outage");
 }
 

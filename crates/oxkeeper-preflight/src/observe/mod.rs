@@ -45,13 +45,24 @@ pub(crate) fn for_check(
         error,
         server_uid: None,
     })?;
-    let (members, own) = probes.survey(step);
+    let (mut members, own) = probes.survey(step);
     let surveyed = Instant::now();
 
     // Elsewhere, the process with the same client port is another server.
     let is_closed = |ports: &Ports| matches!(ports.client.known(), Some(ClientPort::Closed));
-    let owns_port = members.is_on_host && !members.own().is_some_and(is_closed);
-    let process = Process::find(&config, owns_port);
+    let is_refused = members.own().is_some_and(is_closed);
+    let process = Process::find(&config, members.is_on_host && !is_refused);
+
+    // A server keeps the addresses with which it was started, so it need not be stopped.
+    let seems_stopped = is_refused && members.role(members.me) == Role::Stopped;
+    if seems_stopped && process.as_ref().is_some_and(Process::is_listening) {
+        let why = "it runs, but listens on other addresses than the configured ones";
+        let ports = Ports {
+            election: Fact::Unknown(why.into()),
+            client: Fact::Unknown(why.into()),
+        };
+        members.all.insert(members.me, ports);
+    }
 
     let mut facts = Facts {
         step,
@@ -66,7 +77,6 @@ pub(crate) fn for_check(
     };
 
     running::observe_process(&mut facts, process.as_ref(), &files.dirs.logs);
-    doubt_closed_ports(&mut facts);
     running::observe_settings(&mut facts, &probes, &own, &files.dirs.logs);
     facts.data = Some(data::observe(&facts, &files));
     running::observe_acl(&mut facts, &probes, &own);
@@ -79,22 +89,6 @@ pub(crate) fn for_check(
         facts.members.all.extend(probes.survey_others(step));
     }
     Ok(facts)
-}
-
-/// A running server keeps the addresses with which it was started.
-fn doubt_closed_ports(facts: &mut Facts) {
-    let process = facts.running.process.known();
-    let file = process.and_then(|process| process.file.as_ref());
-    let members = &mut facts.members;
-
-    if file.is_some_and(|file| file.is_edited) && members.role(members.me) == Role::Stopped {
-        let why = "it runs, but not on the addresses of the edited configuration";
-        let ports = Ports {
-            election: Fact::Unknown(why.into()),
-            client: Fact::Unknown(why.into()),
-        };
-        members.all.insert(members.me, ports);
-    }
 }
 
 pub(crate) fn for_trial(config: &Configuration, properties: &[(String, String)]) -> Facts {

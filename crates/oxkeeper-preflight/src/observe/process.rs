@@ -35,9 +35,9 @@ impl Process {
         let client = &config.client;
         let address = client.client_address.as_ref();
         let port = address.or(client.secure_client_address.as_ref())?.port();
-        let sockets = listening_sockets(port);
+        let sockets = listening_sockets(Some(port));
         let mut servers = Process::servers();
-        servers.retain(|server| owns_port && server.files().any(|(_, to)| sockets.contains(&to)));
+        servers.retain(|server| owns_port && server.has_any(&sockets));
 
         // Several servers may use one port on different addresses.
         servers.pop().filter(|_| servers.is_empty())
@@ -149,6 +149,14 @@ impl Process {
         entries.filter_map(|entry| Some((entry.path(), fs::read_link(entry.path()).ok()?)))
     }
 
+    fn has_any(&self, sockets: &BTreeSet<PathBuf>) -> bool {
+        self.files().any(|(_, target)| sockets.contains(&target))
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        self.has_any(&listening_sockets(None))
+    }
+
     /// Its JVM options, including those in its environment if this user may read that.
     pub(super) fn options(&self) -> Vec<JvmOption> {
         let environment = fs::read(self.path("environ")).unwrap_or_default();
@@ -215,11 +223,11 @@ pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-/// The sockets that listen on `port`, as the links in `/proc/PID/fd` spell them.
-fn listening_sockets(port: u16) -> BTreeSet<PathBuf> {
+/// The sockets that listen on `port`, or on any, as the links in `/proc/PID/fd` spell them.
+fn listening_sockets(port: Option<u16>) -> BTreeSet<PathBuf> {
     let tables = ["tcp", "tcp6"]
         .map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
-    let suffix = format!(":{port:04X}");
+    let suffix = port.map_or(String::new(), |port| format!(":{port:04X}"));
 
     let socket = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         [_, local, _, LISTEN, _, _, _, _, _, inode, ..] if local.ends_with(&suffix) => {
