@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import itertools
 import signal
+import socket
 import threading
 
 import pytest
@@ -19,13 +20,24 @@ SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=
 LIMIT_MIB = 64
 
 
-def start(scope, layout):
-    cluster = Cluster(scope).configure(layout, *SETTINGS, own_hosts=True)
-    leader = cluster.servers[2]
+def start(scope, layout, *settings):
+    cluster = Cluster(scope).configure(layout, *SETTINGS, *settings, own_hosts=True)
+    leader = cluster.servers[-1]
     leader.configure(f"memoryLimitInMb={LIMIT_MIB}")
     cluster.start()
     leader.client().create("/value")
     return cluster
+
+
+@contextlib.contextmanager
+def paused(servers):
+    for server in servers:
+        server.freeze()
+    try:
+        yield
+    finally:
+        for server in servers:
+            server.process.send_signal(signal.SIGCONT)
 
 
 @contextlib.contextmanager
@@ -41,10 +53,15 @@ def results_until_closed(client, requests):
             client.send(requests)
 
     results = []
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.suppress(ConnectionError):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
         pool.submit(send)
-        while len(results) < len(requests):
-            results.append(client.result())
+        try:
+            while len(results) < len(requests):
+                results.append(client.result())
+        except ConnectionError:
+            # ZooKeeper may close only its own direction, which leaves the sender blocked.
+            with contextlib.suppress(OSError):
+                client.socket.shutdown(socket.SHUT_WR)
     return results
 
 
@@ -54,16 +71,23 @@ def version(client):
     return wire.stat(stat).version
 
 
+def start_with_zookeeper_follower(scope):
+    """With four voters, nothing commits while the other two followers are paused.
+
+    A slow link would not do: it also delays the TCP acknowledgements of ZooKeeper's requests, which then arrive
+    hardly faster than they commit. Each follower gets a third of globalOutstandingLimit.
+    """
+    return start(scope, "jooo", "globalOutstandingLimit=3000").servers
+
+
 @pytest.mark.needs("zookeeper")
 def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves_no_hole(scope):
-    cluster = start(scope, "joo")
-    zookeeper, _, leader = cluster.servers
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope)
     writer, bystander = zookeeper.client(timeout_ms=600_000), zookeeper.client(timeout_ms=600_000)
     requests = [(wire.SET_DATA, "/value", 300_000, bytes(300_000), -1)] * 200
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        # A slower link would also starve the TCP acknowledgements of the follower's requests.
-        with slow_quorum(cluster, 1_000_000):
+        with paused(others):
             pipeline = pool.submit(results_until_closed, writer, requests)
             wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
             bystander.send([wire.create("/other", bytes(100_000))])
@@ -77,20 +101,20 @@ def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves
 
 @pytest.mark.needs("zookeeper")
 def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope):
-    cluster = start(scope, "joo")
-    zookeeper, _, leader = cluster.servers
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope)
     writer = zookeeper.client(timeout_ms=600_000)
     parts = [wire.set_data("/value", b"")] * 140
     requests = [wire.multi(wire.MULTI, parts)] * 1000
     assert len(requests[0][1]) < 4096
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        with slow_quorum(cluster, 200_000):
+        with paused(others):
             pipeline = pool.submit(results_until_closed, writer, requests)
             wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
         acknowledged = pipeline.result().count(0)
 
     assert leader.peak_mib() < LIMIT_MIB
+    assert 0 < acknowledged < len(requests)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
 
 
@@ -193,13 +217,9 @@ def test_followers_keep_their_limit_in_a_burst_of_a_zookeeper_leader(scope, coun
 
     # All proposals precede the first COMMIT, because no follower acknowledges one meanwhile.
     with cluster.slow_member(observer, link_rate=500_000), concurrent.futures.ThreadPoolExecutor() as pool:
-        for follower in followers:
-            follower.process.send_signal(signal.SIGSTOP)
-        pipeline = pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(300_000))] * count)
-        wait("the proposals", lambda: leader.mntr("proposal_count") > count)
-
-        for follower in followers:
-            follower.process.send_signal(signal.SIGCONT)
+        with paused(followers):
+            pipeline = pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(300_000))] * count)
+            wait("the proposals", lambda: leader.mntr("proposal_count") > count)
         acknowledged = pipeline.result().count(0)
 
     if count == 100:
