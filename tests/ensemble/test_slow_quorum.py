@@ -77,7 +77,7 @@ def start_with_zookeeper_follower(scope):
     A slow link would not do: it also delays the TCP acknowledgements of ZooKeeper's requests, which then arrive
     hardly faster than they commit. Each follower gets a third of globalOutstandingLimit.
     """
-    return start(scope, "jooo", "globalOutstandingLimit=3000").servers
+    return start(scope, "jooo", "globalOutstandingLimit=6000").servers
 
 
 @pytest.mark.needs("zookeeper")
@@ -110,9 +110,10 @@ def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with paused(others):
             pipeline = pool.submit(results_until_closed, writer, requests)
-            wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
+            wait("the proposals", lambda: leader.mntr("proposal_count") > len(requests))
         acknowledged = pipeline.result().count(0)
 
+    assert "no memory to queue it" in leader.log.read_text()
     assert leader.peak_mib() < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
