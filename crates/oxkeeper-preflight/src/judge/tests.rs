@@ -457,6 +457,7 @@ fn a_lagging_log_is_not_blamed_on_the_configuration() {
     let failures = Vec::from_iter(report.messages(Status::Fail));
     assert_eq!(failures.len(), 1);
     assert!(failures[0].ends_with("check its disk and try again"));
+    assert!(!failures[0].contains("missing"));
 }
 
 #[test]
