@@ -64,7 +64,8 @@ def write_until(writer, what, condition):
 
 @pytest.mark.parametrize("observers", [0, 1], ids=["follower", "observer"])
 def test_a_lagging_member_sends_its_clients_away_and_gets_one_snapshot(cluster, observers):
-    servers, writer = start(cluster, observers=observers)
+    # The leader replaces a backlog that has not grown for half of syncLimit. The checks must finish before that.
+    servers, writer = start(cluster, "syncLimit=16", observers=observers)
     leader, slow = servers[2], servers[3 if observers else 0]
     reader = slow.client(timeout_ms=600_000)
     before = snapshots_sent(leader)
