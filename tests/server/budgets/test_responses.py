@@ -161,21 +161,27 @@ def test_reads_of_a_value_that_the_same_pipeline_enlarges_are_served(scope):
     assert server.peak_mib() < 256
 
 
-@pytest.mark.needs("cc")
+@pytest.mark.needs("strace")
 @pytest.mark.parametrize("is_multi", [False, True], ids=["get_data", "multi_read"])
 def test_reads_of_values_that_another_client_enlarges_are_served(scope, is_multi):
-    server = start(scope, 128, sync_delay=0)
+    server = start(scope, 128, settings=["admin.enableServer=true"])
     publisher, *clients = connect(server, 201)
     paths = [f"/{n}" for n in range(60)]
     publisher.pipeline(map(create, paths))
     reads = [wire.multi(wire.MULTI_READ, map(get, paths))] if is_multi else [*map(get, paths)]
 
+    def held_requests():
+        waits = server.request("/metrics").by_label("oxkeeper_request_waits_total")
+        return server.mntr("outstanding_requests") + sum(waits.values())
+
     # The reads arrive while the values are still empty.
-    server.set_sync_delay(1)
+    stall = server.stall_disk()
     publisher.send([multi(*(put(path, VALUE) for path in paths))])
     wait("the publication to arrive", lambda: server.mntr("outstanding_requests"))
     for client in clients:
         client.send([put("/small", 10), *reads])
+    wait("the reads to arrive", lambda: held_requests() > len(clients))
+    stall.stop()
 
     equal(results(clients, 1 + len(reads)), {0})
     assert server.peak_mib() < 128
