@@ -266,7 +266,7 @@ def test_responses_that_wait_for_a_new_leader_stay_within_the_limit(scope):
         return any(marker in log.read_bytes() for log in follower.data.glob("version-2/log.*"))
 
     # Nothing is committed, so the follower expects an empty listing.
-    other.process.send_signal(signal.SIGSTOP)
+    other.freeze()
     leader.set_sync_delay(600)
     publisher.send([multi(*(create(f"/parent/published{n:06000}") for n in range(20)))])
     wait("the children's proposal", lambda: is_logged(b"published"))
