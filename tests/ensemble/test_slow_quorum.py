@@ -152,36 +152,33 @@ def test_a_writer_on_a_zookeeper_follower_leaves_a_slow_leaders_disk_to_the_othe
         writes.result()
 
 
-def start_with_zookeeper_observer(scope):
+def start_with_zookeeper_observer(scope, layout="ooo"):
     cluster = Cluster(scope)
-    cluster.configure("ooo", *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
-    for voter in cluster.servers[:3]:
+    cluster.configure(layout, *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
+    voters = cluster.servers[:-1]
+    for voter in voters:
         voter.configure(f"memoryLimitInMb={LIMIT_MIB}")
     cluster.start()
-    cluster.servers[2].client().create("/value")
+    voters[-1].client().create("/value")
     return cluster
 
 
 @pytest.mark.needs("zookeeper")
 def test_a_pipeline_through_a_zookeeper_observer_is_stopped_like_one_through_a_follower(scope):
-    cluster = start_with_zookeeper_observer(scope)
-    first, second, leader, observer = cluster.servers
+    *followers, leader, observer = start_with_zookeeper_observer(scope, "oooo").servers
     writer, bystander = observer.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
     requests = [(wire.SET_DATA, "/value", 300_000, bytes(300_000), -1)] * 200
+    _master, *others = sorted(followers, key=lambda follower: follower.mntr("synced_observers"), reverse=True)
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        for follower in first, second:
-            follower.host.limit_download([leader.host], 1_000_000)
-        pipeline = pool.submit(results_until_closed, writer, requests)
-        wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
-        bystander.send([wire.create("/other", bytes(1000))])
-
-        for follower in first, second:
-            follower.host.unlimit_download()
+        with paused(others):
+            pipeline = pool.submit(results_until_closed, writer, requests)
+            wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
+            bystander.send([wire.create("/other", bytes(1000))])
         acknowledged = pipeline.result().count(0)
 
     equal(bystander.result(), 0)
-    assert max(voter.peak_mib() for voter in (first, second, leader)) < LIMIT_MIB
+    assert max(voter.peak_mib() for voter in (*followers, leader)) < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(observer.client(resume=writer, timeout_ms=600_000)), acknowledged)
 
@@ -326,26 +323,28 @@ def test_a_light_writer_is_not_closed_for_the_large_writes_of_a_crowd(scope):
     leader = cluster.servers[2]
     light, large = leader.client(timeout_ms=600_000), wire.set_data("/value", bytes(900_000))
     light.call(large)
-    is_over = threading.Event()
+    small = wire.set_data("/small", bytes(200))
+    is_over, was_closed = threading.Event(), threading.Event()
 
-    def write_and_reconnect(_):
-        """Returns how often it was closed."""
-        for closes in itertools.count():
-            with contextlib.suppress(ConnectionError):
+    def write_and_reconnect():
+        while not is_over.is_set():
+            try:
                 client = leader.client(timeout_ms=3000)
                 while not is_over.is_set():
                     client.call(large)
-            if is_over.is_set():
-                return closes
+            except ConnectionError:
+                was_closed.set()
 
     with slow_quorum(cluster, 4_000_000), concurrent.futures.ThreadPoolExecutor(30) as pool:
-        closes = pool.map(write_and_reconnect, range(30))
+        crowd = [pool.submit(write_and_reconnect) for _ in range(30)]
         try:
+            wait("one of the crowd to be closed", lambda: light.call(small) and was_closed.is_set())
             for _ in range(30):
-                light.call(wire.set_data("/small", bytes(200)))
+                light.call(small)
         finally:
             is_over.set()
-        assert sum(closes) > 0
+        for writer in crowd:
+            writer.result()
 
 
 @pytest.mark.full
