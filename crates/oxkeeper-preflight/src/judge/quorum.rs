@@ -47,8 +47,12 @@ pub(super) fn check(case: &Case, out: &mut Section) {
     }
 
     let quorums = Quorums::of(&ensemble.members);
-    let has_one_leader = leaders(members, &voters).len() <= 1;
-    match verdict(&quorums, members.me, |id| members.role(id), has_one_leader) {
+    let leaders = leaders(members, &voters);
+    let role = |id| match members.role(id) {
+        Role::Unknown if id == members.me && leaders.contains(&id) => Role::Leader,
+        role => role,
+    };
+    match verdict(&quorums, members.me, role, leaders.len() <= 1) {
         (Status::Unknown, message) => out.unknown(Gap::Quorum, message),
         (status, message) => out.add(status, message),
     }

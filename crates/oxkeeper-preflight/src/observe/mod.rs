@@ -54,14 +54,16 @@ pub(crate) fn for_check(
     let process = Process::find(&config, members.is_on_host && !is_refused);
 
     // A server keeps the addresses with which it was started, so it need not be stopped.
-    let seems_stopped = is_refused && members.role(members.me) == Role::Stopped;
-    if seems_stopped && process.as_ref().is_some_and(Process::is_listening) {
-        let why = "it runs, but listens on other addresses than the configured ones";
-        let ports = Ports {
-            election: Fact::Unknown(why.into()),
-            client: Fact::Unknown(why.into()),
-        };
-        members.all.insert(members.me, ports);
+    if members.role(members.me) == Role::Stopped
+        && process.as_ref().is_some_and(Process::may_listen)
+        && let Some(ports) = members.all.get_mut(&members.me)
+    {
+        let why = "it runs, but is still starting or listens on other addresses than the \
+                   configured ones";
+        ports.election = Fact::Unknown(why.into());
+        if is_refused {
+            ports.client = Fact::Unknown(why.into());
+        }
     }
 
     let mut facts = Facts {

@@ -153,8 +153,9 @@ impl Process {
         self.files().any(|(_, target)| sockets.contains(&target))
     }
 
-    pub(super) fn is_listening(&self) -> bool {
-        self.has_any(&listening_sockets(None))
+    /// Also true if its descriptors are hidden from this user.
+    pub(super) fn may_listen(&self) -> bool {
+        self.files().next().is_none() || self.has_any(&listening_sockets(None))
     }
 
     /// Its JVM options, including those in its environment if this user may read that.
