@@ -300,6 +300,21 @@ def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(sco
 
 
 @pytest.mark.parametrize("reads", [0, 1])
+def test_a_stalled_quorum_does_not_block_an_upload_for_which_there_is_memory(scope, reads):
+    """kazoo gives up on a blocked send after a third of its session timeout."""
+    *followers, leader = Cluster(scope).configure("ooo", *SETTINGS, own_hosts=True, memory_limit_mib=2048).start()
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+
+    # This is about twice what the sockets hold.
+    requests = ([wire.set_data("/value", bytes(100_000))] + [wire.get_children("/")] * reads) * 200
+    with paused(followers):
+        writer.send(requests)
+
+    equal({writer.result() for _ in requests}, {0})
+
+
+@pytest.mark.parametrize("reads", [0, 1])
 def test_a_paused_follower_decodes_its_backlog_of_multis_within_its_limit(scope, reads):
     follower, _, leader = start_full(scope).servers
     writer, reader = leader.client(timeout_ms=600_000), follower.client(timeout_ms=600_000)

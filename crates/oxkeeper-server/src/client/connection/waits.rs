@@ -11,6 +11,7 @@ use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
 use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
 use crate::client::scratch::Buffers;
+use crate::client::trickle::Trickle;
 use crate::observability::metrics::bump;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::Class;
@@ -28,6 +29,9 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Zxid};
 const BUFFERS_RETRY: Millis = Millis(5);
 const PAUSE_RETRY: Millis = Millis(1);
 const OUTPUT_RETRY: Millis = Millis(50);
+
+/// A full socket raises no event.
+const TRICKLE_RETRY: Millis = Millis(100);
 
 /// The queue wakes a write when it may proceed. Until then, its turns only renew the session and
 /// notice the throttle's deadlines.
@@ -355,16 +359,23 @@ impl Connection {
         Some(bytes.min(scratch.read.len()))
     }
 
-    /// Reads ahead during a wait whose end may depend on the client. Some clients read nothing
-    /// while a send blocks, or fail when one does.
+    /// Reads ahead during a wait. Some clients read nothing while a send blocks, or fail when one
+    /// does.
     pub(super) fn keep_client_sending(
         &mut self,
         port: &ClientPort,
         scratch: &mut Buffers,
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
-        let Some(reason @ (Wait::Output | Wait::Pace)) = self.flow.reason() else {
-            return Ok(());
+        let reason = match self.flow.reason() {
+            Some(reason @ (Wait::Output | Wait::Pace)) => reason,
+            Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
+                if self.input.is_readable =>
+            {
+                self.read_ahead_slowly(port, scratch);
+                return Ok(());
+            }
+            _ => return Ok(()),
         };
 
         let now = port.serving.clock.monotonic();
@@ -404,6 +415,27 @@ impl Connection {
             write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
         }
         Ok(())
+    }
+
+    fn read_ahead_slowly(&mut self, port: &ClientPort, scratch: &mut Buffers) {
+        let now = port.serving.clock.monotonic();
+        let begin = || Trickle::starting_at(now + patience(self.link.timeout()));
+        let due = self.input.trickle.get_or_insert_with(begin).due(now);
+        self.flow
+            .retry_within(scratch, self.link.conn, TRICKLE_RETRY, now);
+        if due == 0 {
+            return;
+        }
+
+        // All writers wait together, so they must leave room for other clients' reads.
+        let memory = &port.core.memory;
+        let reserved = memory.buffers_half() as usize / 4;
+        let room = memory.read_ahead_max().saturating_sub(reserved);
+        let socket = &self.output.sender.socket;
+        let ahead = self
+            .input
+            .read_ahead(socket, room, due.min(port.turn_work_max));
+        self.turn.is_interrupted |= ahead.has_more && ahead.bytes < due;
     }
 
     /// Fails if an administrator has blocked the client. `session` is its own, or the one that it
