@@ -12,6 +12,9 @@ use oxkeeper_replica::read::SlicedRead;
 use oxkeeper_types::{ConnId, Millis};
 use std::collections::VecDeque;
 
+/// A paused read holds up its thread's other large reads, whose sessions may be short.
+const PAUSE_MAX: Millis = Millis(500);
+
 #[derive(Default)]
 pub(super) enum LargeRead {
     #[default]
@@ -43,25 +46,24 @@ impl Drop for Precedence {
 }
 
 impl Precedence {
-    /// Returns whether the read may grow.
-    pub(super) fn claim_room(&mut self, port: &ClientPort, read: &SlicedRead) -> bool {
+    /// Returns whether the read may grow. It gets precedence once the other buffers leave half free,
+    /// or else after a short pause.
+    pub(super) fn claim_room(
+        &mut self,
+        port: &ClientPort,
+        read: &SlicedRead,
+        paused: Millis,
+    ) -> bool {
         let memory = &port.core.memory;
-        let (bytes, buffers) = (read.bytes() as u64, memory.buffers());
-        let buffers_max = memory.buffers_max();
-        let quarter = buffers_max / 4;
-
-        // Overflowing buffers would close clients that are reading. But the first quarter may belong
-        // to reads that wait for this one.
-        let is_about_to_overflow = buffers > buffers_max - quarter / 2;
-        if is_about_to_overflow && buffers > bytes + quarter {
-            return false;
-        }
-        if self.0.is_some() || bytes <= quarter / port.io.len().max(1) as u64 {
+        let bytes = read.bytes() as u64;
+        let share = memory.buffers_max() / 4 / port.io.len().max(1) as u64;
+        if self.0.is_some() || bytes <= share {
             return true;
         }
 
+        let has_room = memory.buffers().saturating_sub(bytes) <= memory.buffers_half();
         let is_taken = &port.is_precedence_taken;
-        if !is_taken.swap(true, Relaxed) {
+        if (has_room || paused >= PAUSE_MAX) && !is_taken.swap(true, Relaxed) {
             self.0 = Some(is_taken.clone());
         }
         self.0.is_some()
@@ -72,36 +74,27 @@ impl Precedence {
 #[derive(Default)]
 pub(crate) struct LargeReads {
     pub is_running: bool,
-    /// Of the running read.
-    deadline: Millis,
-    waiting: VecDeque<(ConnId, Millis)>,
+    waiting: VecDeque<ConnId>,
 }
 
 impl LargeReads {
     /// Starts the connection's read, or queues it if it is not its turn. It `has_waited` if it has
-    /// been queued before. It must not wait for room after `deadline`.
-    pub(super) fn try_begin(&mut self, conn: ConnId, has_waited: bool, deadline: Millis) -> bool {
-        let is_queued = has_waited && self.waiting.iter().any(|(queued, _)| *queued == conn);
+    /// been queued before.
+    pub(super) fn try_begin(&mut self, conn: ConnId, has_waited: bool) -> bool {
+        let is_queued = has_waited && self.waiting.contains(&conn);
         let would_overtake = !has_waited && !self.waiting.is_empty();
         if !self.is_running && !is_queued && !would_overtake {
             self.is_running = true;
-            self.deadline = deadline;
             return true;
         }
 
         if !has_waited {
-            self.waiting.push_back((conn, deadline));
+            self.waiting.push_back(conn);
         } else if !is_queued {
             // It was first in line, and then had to wait for the core.
-            self.waiting.push_front((conn, deadline));
+            self.waiting.push_front(conn);
         }
         false
-    }
-
-    /// Whether the running read must grow even without room. It also holds up the queued reads,
-    /// whose sessions may be shorter.
-    pub(super) fn is_overdue(&self, now: Millis) -> bool {
-        now >= self.deadline || self.waiting.iter().any(|(_, deadline)| now >= *deadline)
     }
 
     /// The connection that may begin its read now.
@@ -109,24 +102,7 @@ impl LargeReads {
         if self.is_running {
             None
         } else {
-            self.waiting.pop_front().map(|(conn, _)| conn)
+            self.waiting.pop_front()
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_paused_read_is_overdue_at_the_deadline_of_a_queued_one() {
-        let mut reads = LargeReads::default();
-        assert!(reads.try_begin(ConnId(1), false, Millis(5000)));
-        assert!(!reads.is_overdue(Millis(4999)));
-        assert!(reads.is_overdue(Millis(5000)));
-
-        assert!(!reads.try_begin(ConnId(2), false, Millis(700)));
-        assert!(!reads.is_overdue(Millis(699)));
-        assert!(reads.is_overdue(Millis(700)));
     }
 }

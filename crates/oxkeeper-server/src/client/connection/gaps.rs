@@ -77,9 +77,9 @@ impl Connection {
     ) -> Result<(), Wait> {
         let now = to_millis(micros);
         let waited = gap.waited(now);
-        if let Stage::Running(_) = gap.stage {
-            let may_grow =
-                gap.precedence.claim_room(port, &gap.postponed.read) || queue.is_overdue(now);
+        if let Stage::Running(since) = gap.stage {
+            let may_grow = gap.precedence.claim_room(port, &gap.postponed.read, waited)
+                || now - to_millis(since) >= wait_max(self.link.timeout());
             return if may_grow { Ok(()) } else { Err(Wait::Buffers) };
         }
 
@@ -100,8 +100,7 @@ impl Connection {
         postponed.wait().map_or(Ok(()), Err)?;
 
         if bytes > port.turn_work_max {
-            let deadline = now - waited + wait_max(self.link.timeout());
-            if !queue.try_begin(self.link.conn, gap.stage == Stage::Queued, deadline) {
+            if !queue.try_begin(self.link.conn, gap.stage == Stage::Queued) {
                 gap.stage = Stage::Queued;
                 return Err(Wait::Order);
             }

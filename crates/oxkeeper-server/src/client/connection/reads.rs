@@ -220,12 +220,8 @@ impl Connection {
         (state, reads): (&State, &mut Namespaces),
         (request, keeper): (ReadRequest, Option<KeeperRead>),
     ) -> Result<(), Wait> {
-        let micros = port.serving.clock.micros();
-        let now = to_millis(micros);
-        let deadline = now - self.flow.waited(now) + wait_max(self.link.timeout());
-
         let has_waited = matches!(self.reads.large_read, LargeRead::Waiting);
-        if !queue.try_begin(self.link.conn, has_waited, deadline) {
+        if !queue.try_begin(self.link.conn, has_waited) {
             self.reads.large_read = LargeRead::Waiting;
             return Err(Wait::Order);
         }
@@ -238,7 +234,8 @@ impl Connection {
             None => SlicedRead::begin(state, context, request),
         };
 
-        let times = (self.flow.blocked_since.unwrap_or(micros), micros);
+        let now = port.serving.clock.micros();
+        let times = (self.flow.blocked_since.unwrap_or(now), now);
         self.reads.large_read = LargeRead::Running(Box::new(Running {
             read,
             _view: port.views.pin(&state.tree),
@@ -254,10 +251,13 @@ impl Connection {
             unreachable!("no large read is running")
         };
         let now = to_millis(port.serving.clock.micros());
+        let is_overdue = now - to_millis(running.times.0) >= wait_max(self.link.timeout());
 
         // An urgent notice closes the connection, but only after the read.
-        let may_grow = running.precedence.claim_room(port, &running.read)
-            || scratch.large_reads.is_overdue(now)
+        let may_grow = running
+            .precedence
+            .claim_room(port, &running.read, self.flow.waited(now))
+            || is_overdue
             || self.link.outbox.is_urgent();
         if may_grow {
             self.flow.end_wait();
