@@ -55,14 +55,16 @@ pub(crate) fn for_check(
 
     // A server keeps the addresses with which it was started, so it need not be stopped.
     if members.role(members.me) == Role::Stopped
-        && process.as_ref().is_some_and(Process::may_listen)
+        && let Some(Process { pid, .. }) = process.as_ref().filter(|it| it.may_listen())
         && let Some(ports) = members.all.get_mut(&members.me)
     {
-        let why = "it runs, but is still starting or listens on other addresses than the \
-                   configured ones";
-        ports.election = Fact::Unknown(why.into());
+        let why = format!(
+            "process {pid} runs with this configuration, and may be starting or listening on \
+             other addresses"
+        );
+        ports.election = Fact::Unknown(why.clone());
         if is_refused {
-            ports.client = Fact::Unknown(why.into());
+            ports.client = Fact::Unknown(why);
         }
     }
 
