@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import select
 import signal
 import socket
 import threading
@@ -303,15 +304,21 @@ def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(sco
 def test_a_stalled_quorum_does_not_block_an_upload_for_which_there_is_memory(scope, reads):
     """kazoo gives up on a blocked send after a third of its session timeout."""
     *followers, leader = Cluster(scope).configure("ooo", *SETTINGS, own_hosts=True, memory_limit_mib=2048).start()
-    writer = leader.client(timeout_ms=600_000)
+    writer = leader.client(timeout_ms=24_000)
     writer.create("/value")
+    requests = [wire.set_data("/value", bytes(100_000))] + [wire.get_children("/")] * reads
 
-    # This is about twice what the sockets hold.
-    requests = ([wire.set_data("/value", bytes(100_000))] + [wire.get_children("/")] * reads) * 200
+    def can_send(timeout):
+        return select.select([], [writer.socket], [], timeout)[1]
+
+    count = 0
     with paused(followers):
-        writer.send(requests)
+        while can_send(timeout=1):
+            count += writer.send(requests)
+            assert count < 4000, "the server has read the whole upload"
+        assert can_send(timeout=20)
 
-    equal({writer.result() for _ in requests}, {0})
+    equal({writer.result() for _ in range(count)}, {0})
 
 
 @pytest.mark.parametrize("reads", [0, 1])

@@ -3,7 +3,6 @@
 //! While a request waits, later input normally stays in the socket, which slows the client down. If
 //! the end of the wait depends on the client, or the wait is long, the input is read ahead instead.
 
-use super::trickle::Trickle;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_types::OpCode;
 use std::collections::VecDeque;
@@ -42,7 +41,6 @@ pub(super) struct Input {
     has_new_bytes: bool,
     /// The rest of the next request stays in the socket until there is memory for it.
     pub lacks_room: bool,
-    pub trickle: Option<Trickle>,
 }
 
 /// The result of [`Input::read_ahead`].
@@ -124,7 +122,6 @@ impl Input {
             return self.read_buffered(buffer);
         }
 
-        self.trickle = None;
         let length = socket.read(buffer).inspect_err(|error| {
             self.is_readable &= error.kind() != ErrorKind::WouldBlock;
         })?;
@@ -177,9 +174,6 @@ impl Input {
         self.ahead.extend(input);
         self.unsearched = self.unsearched.saturating_add(input.len());
         self.has_new_bytes = true;
-        if let Some(trickle) = &mut self.trickle {
-            trickle.bytes += input.len();
-        }
     }
 
     /// Removes the pings that follow the complete request at the start of `pending`, and returns

@@ -32,7 +32,6 @@ pub(crate) mod scratch;
 pub mod sender;
 mod tentative_watch;
 pub mod throttle;
-mod trickle;
 
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;

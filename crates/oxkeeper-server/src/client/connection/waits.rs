@@ -11,11 +11,11 @@ use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
 use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
 use crate::client::scratch::Buffers;
-use crate::client::trickle::Trickle;
 use crate::observability::metrics::bump;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::Class;
 use crate::shared::connection::restriction::Restriction;
+use crate::util::clock::to_millis;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_proto::client::XID_PING;
 use oxkeeper_proto::extension::command::IncidentQuery;
@@ -30,8 +30,8 @@ const BUFFERS_RETRY: Millis = Millis(5);
 const PAUSE_RETRY: Millis = Millis(1);
 const OUTPUT_RETRY: Millis = Millis(50);
 
-/// A full socket raises no event.
-const TRICKLE_RETRY: Millis = Millis(100);
+/// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
+const SEND_WAKING_BYTES: usize = 2 << 20;
 
 /// The queue wakes a write when it may proceed. Until then, its turns only renew the session and
 /// notice the throttle's deadlines.
@@ -372,7 +372,7 @@ impl Connection {
             Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
                 if self.input.is_readable =>
             {
-                self.read_ahead_slowly(port, scratch);
+                self.read_ahead_in_stall(port, scratch);
                 return Ok(());
             }
             _ => return Ok(()),
@@ -417,25 +417,34 @@ impl Connection {
         Ok(())
     }
 
-    fn read_ahead_slowly(&mut self, port: &ClientPort, scratch: &mut Buffers) {
-        let now = port.serving.clock.monotonic();
-        let begin = || Trickle::starting_at(now + patience(self.link.timeout()));
-        let due = self.input.trickle.get_or_insert_with(begin).due(now);
+    /// kazoo gives up on a blocked send after its session timeout divided by the number of servers.
+    /// Only a stall reads ahead, and no more than keeps the send moving: on a quorum that is merely
+    /// slow, a backlog would delay the client's pings and then block its send for longer.
+    fn read_ahead_in_stall(&mut self, port: &ClientPort, scratch: &mut Buffers) {
+        let Some(since) = self.flow.blocked_since else {
+            return;
+        };
+        let now = to_millis(port.serving.clock.micros());
+        let stalled = (now - to_millis(since)).0;
+        let period = wait_max(self.link.timeout()).0.max(1);
+
+        // A full socket raises no event.
+        let next_period = Millis(period - stalled % period);
         self.flow
-            .retry_within(scratch, self.link.conn, TRICKLE_RETRY, now);
-        if due == 0 {
+            .retry_within(scratch, self.link.conn, next_period, now);
+        if stalled < period {
             return;
         }
 
-        // All writers wait together, so they must leave room for other clients' reads.
+        // All writers stall together, so they must leave room for other clients' reads.
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
+        let bytes = room.min((stalled / period) as usize * SEND_WAKING_BYTES);
+
         let socket = &self.output.sender.socket;
-        let ahead = self
-            .input
-            .read_ahead(socket, room, due.min(port.turn_work_max));
-        self.turn.is_interrupted |= ahead.has_more && ahead.bytes < due;
+        let ahead = self.input.read_ahead(socket, bytes, port.turn_work_max);
+        self.turn.is_interrupted |= ahead.has_more;
     }
 
     /// Fails if an administrator has blocked the client. `session` is its own, or the one that it
