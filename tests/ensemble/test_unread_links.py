@@ -165,3 +165,21 @@ def test_a_stalled_follower_sends_its_clients_away_once_zookeeper_is_gone(scope)
     leader.stop()
 
     wait("the client to be closed", lambda: is_refused(lambda: reader.exists("/")))
+
+
+@pytest.mark.needs("strace")
+def test_pings_behind_a_waiting_request_renew_the_session(scope):
+    [server] = Cluster(scope).configure("o", *SETTINGS).start()
+    owner = server.client(timeout_ms=TIMEOUT_S * 1000)
+    owner.create("/lock", ephemeral=True)
+
+    # The addAuth waits for the write, so the pings are not processed.
+    stall = server.stall_disk()
+    owner.send([wire.set_data("/lock", b""), wire.auth("digest", "ann:secret")])
+    for _ in range(2 * TIMEOUT_S * 5):
+        owner.send_frame(wire.PING_XID, wire.PING)
+        time.sleep(0.2)
+    stall.stop()
+
+    # A write is ordered after an expiry.
+    equal(server.client().one(wire.set_data("/lock", b"")), 0)

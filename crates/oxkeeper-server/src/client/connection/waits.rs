@@ -379,18 +379,11 @@ impl Connection {
         };
 
         let now = port.serving.clock.monotonic();
-        let room = port.core.memory.read_ahead_max();
-        let ahead = self
-            .input
-            .read_ahead(&self.output.sender.socket, room, port.turn_work_max);
-        self.flow.blockage.is_input_full = ahead.is_full;
-        self.turn.is_interrupted |= ahead.has_more;
-        if ahead.bytes > 0 {
-            self.activity.on_read();
-        }
+        let is_full = self.read_ahead(port, port.core.memory.read_ahead_max());
+        self.flow.blockage.is_input_full = is_full;
 
         if reason == Wait::Output {
-            if ahead.is_full {
+            if is_full {
                 self.flow
                     .retry_within(scratch, self.link.conn, OUTPUT_RETRY, now);
             }
@@ -410,7 +403,7 @@ impl Connection {
 
         self.flow
             .pacing
-            .on_read_ahead(ahead.is_full, &self.output.sender.socket, now);
+            .on_read_ahead(is_full, &self.output.sender.socket, now);
         for _ in 0..self.input.take_pings() {
             write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
         }
@@ -441,10 +434,19 @@ impl Connection {
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
         let bytes = room.min((stalled / period) as usize * SEND_WAKING_BYTES);
+        self.read_ahead(port, bytes);
+    }
 
+    /// Returns whether it stopped at `bytes_max`.
+    fn read_ahead(&mut self, port: &ClientPort, bytes_max: usize) -> bool {
         let socket = &self.output.sender.socket;
-        let ahead = self.input.read_ahead(socket, bytes, port.turn_work_max);
+        let ahead = self.input.read_ahead(socket, bytes_max, port.turn_work_max);
+
         self.turn.is_interrupted |= ahead.has_more;
+        if ahead.bytes > 0 {
+            self.activity.on_read();
+        }
+        ahead.is_full
     }
 
     /// Fails if an administrator has blocked the client. `session` is its own, or the one that it
