@@ -4,14 +4,15 @@
 use super::load::{Load, Outcome, agree};
 use super::member::Member;
 use super::visibility;
-use super::{Ensemble, EnsembleError, Layout, during, timed};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during, timed};
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{CreateMode, call};
 use oxkeeper_storage::log::truncate::remove_durably;
 use oxkeeper_storage::names::{list_logs, list_snapshots};
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_frozen};
-use oxkeeper_storage::{Dirs, RealDisk, RecoverOptions, StorageResult, recover};
+use oxkeeper_storage::{Dirs, RealDisk, RecoverOptions, StorageError, StorageResult, recover};
+use oxkeeper_types::Zxid;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -220,6 +221,10 @@ impl Run {
         };
         let client =
             Client::connect(&server, options).map_err(during("connecting to the leader"))?;
+        let (_, committed) = client
+            .send(call::sync("/"))
+            .and_then(|pending| pending.wait_with_zxid(TIMEOUT))
+            .map_err(during("reading the last zxid"))?;
 
         let others: Vec<u8> = (1..=4).filter(|id| *id != leader).collect();
         for id in &others {
@@ -250,6 +255,12 @@ impl Run {
         logged?;
         drop(client);
 
+        for id in &others {
+            let member = self.ensemble.member(*id);
+            if !matches!(member.kind, ServerKind::Command(_)) {
+                remove_snapshot_at(member, committed).map_err(wrong)?;
+            }
+        }
         self.ensemble.start_some(&others)?;
         if back == Rejoin::Replaced {
             self.load(30)?;
@@ -258,7 +269,7 @@ impl Run {
 
         let member = self.ensemble.member(leader);
         if back == Rejoin::Kept {
-            begin_with_snapshot(member).map_err(|error| EnsembleError::Wrong(error.to_string()))?;
+            begin_with_snapshot(member).map_err(wrong)?;
         }
         let log_counts = |member: &Member| {
             [TRUNCATED_MESSAGE, CANNOT_TRUNCATE_MESSAGE].map(|words| member.count_log_lines(words))
@@ -267,15 +278,20 @@ impl Run {
         member.start()?;
         self.ensemble.wait_serving()?;
 
-        let member = self.ensemble.member(leader);
-        let [requested, kept] = std::array::from_fn(|i| log_counts(member)[i] > before[i]);
-        if (requested, kept) != (back != Rejoin::Replaced, back == Rejoin::Kept) {
-            let name = self.name(leader);
-            return Err(EnsembleError::Wrong(format!(
-                "{name} rejoined; truncation requested: {requested}, impossible: {kept}\n{}",
-                self.ensemble.state()
-            )));
-        }
+        // Oxkeeper writes its log in the background, so it can serve before the lines appear.
+        let expected = [back != Rejoin::Replaced, back == Rejoin::Kept];
+        let what = format!(
+            "{} logs a truncation: {}, and that it is impossible: {}; {} synchronised learners{}",
+            self.name(leader),
+            expected[0],
+            expected[1],
+            self.name(next),
+            self.synchronisations(next)
+        );
+        self.ensemble.until(&what, |ensemble| {
+            let counts = log_counts(&ensemble.members[usize::from(leader) - 1]);
+            [counts[0] > before[0], counts[1] > before[1]] == expected
+        })?;
 
         self.load(30)?;
         let tree = agree(&self.ensemble)?;
@@ -286,6 +302,22 @@ impl Run {
             None => Ok(next),
         }
     }
+}
+
+fn wrong(error: StorageError) -> EnsembleError {
+    EnsembleError::Wrong(error.to_string())
+}
+
+/// Makes a stopped ZooKeeper member replay its last transaction. Its snapshots fall on random
+/// transactions, and a leader that has replayed none sends SNAP in place of TRUNC.
+fn remove_snapshot_at(member: &Member, last: Zxid) -> StorageResult<()> {
+    let dirs = Dirs::new(&member.data_dir(), None);
+    for snapshot in list_snapshots(&RealDisk, &dirs.snapshots)? {
+        if snapshot.zxid == last {
+            remove_durably(&RealDisk, &dirs.snapshots, &snapshot.path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Replaces a stopped Oxkeeper member's files with one snapshot of everything in its log.
