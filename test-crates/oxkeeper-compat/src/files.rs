@@ -158,7 +158,9 @@ impl Round {
 
             let deadline = Instant::now() + LOAD_TIME_MAX;
             let short = || progress.acknowledged.load(Ordering::Relaxed) < self.kill_after;
-            while short()
+            // A writer that is still connecting at the kill would fail.
+            let is_connecting = || progress.connected.load(Ordering::Relaxed) < threads.len();
+            while (short() || is_connecting())
                 && Instant::now() < deadline
                 && threads.iter().any(|thread| !thread.is_finished())
             {

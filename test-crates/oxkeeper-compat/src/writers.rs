@@ -153,7 +153,9 @@ pub fn write(
             // Server restarts take seconds, so limit the growth of the tree meanwhile.
             std::thread::sleep(Duration::from_millis(3));
         }
-        if plan.move_after.is_some_and(|n| sent % n == 0) {
+        // After a final move, writes without a response could commit while trees are compared.
+        if plan.move_after.is_some_and(|n| sent % n == 0) && !progress.over.load(Ordering::Relaxed)
+        {
             client.drop_connection();
         }
     }

@@ -4,6 +4,7 @@
 
 use oxkeeper_compat::audit_workload::{RECORDED, normalise, run};
 use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root};
+use oxkeeper_launcher::eventually;
 
 #[test]
 #[ignore = "needs a server: run by `./test --only live`"]
@@ -16,6 +17,12 @@ fn every_operation_leaves_the_lines_of_the_reference() {
     };
     let mut server =
         Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
+
+    // ZooKeeper serves before it audits its start.
+    eventually("the start to be audited", || {
+        let log = server.audit_log().unwrap_or_default();
+        log.contains("serverStart")
+    });
 
     let sessions = run(&server.address.to_string());
     server.end().unwrap();

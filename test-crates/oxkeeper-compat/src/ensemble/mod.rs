@@ -37,6 +37,8 @@ use std::time::{Duration, Instant};
 /// Milliseconds.
 pub const TICK_MS: u32 = 500;
 
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Suits processes that live for seconds: starts faster, and less memory.
 const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto";
 
@@ -294,7 +296,7 @@ impl Ensemble {
             if let Some(ended) = self.members.iter_mut().find_map(Member::ended) {
                 return Err(ended.into());
             }
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(POLL_INTERVAL);
         }
 
         Err(EnsembleError::Late {
@@ -331,17 +333,27 @@ impl Ensemble {
             .map(|member| member.id)
     }
 
-    /// Like [`Ensemble::leader`], but having no leader is an error.
+    /// Like [`Ensemble::leader`], but waits for one, because a busy leader can respond too late.
     pub fn some_leader(&self) -> Result<u8, EnsembleError> {
-        self.leader()
-            .ok_or_else(|| EnsembleError::Wrong(format!("there is no leader\n{}", self.state())))
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(leader) = self.leader() {
+                return Ok(leader);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+
+        Err(EnsembleError::Late {
+            what: "a member leads".into(),
+            state: self.state(),
+        })
     }
 
     pub fn expect_leader(&self, id: u8) -> Result<(), EnsembleError> {
-        match self.leader() {
-            Some(leader) if leader == id => Ok(()),
+        match self.some_leader()? {
+            leader if leader == id => Ok(()),
             other => Err(EnsembleError::Wrong(format!(
-                "{other:?} leads, expected {id}\n{}",
+                "{other} leads, expected {id}\n{}",
                 self.state()
             ))),
         }
