@@ -291,7 +291,7 @@ def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(sco
     small.create("/value")
 
     for follower in first, second:
-        follower.process.send_signal(signal.SIGSTOP)
+        follower.freeze()
     for client in large:
         client.send([wire.set_data("/value", bytes(900_000))])
     wait("a full window", lambda: waits(leader)["window"])
@@ -326,7 +326,7 @@ def test_a_paused_follower_decodes_its_backlog_of_multis_within_its_limit(scope,
     follower, _, leader = start_full(scope).servers
     writer, reader = leader.client(timeout_ms=600_000), follower.client(timeout_ms=600_000)
 
-    follower.process.send_signal(signal.SIGSTOP)
+    follower.freeze()
     for _ in range(400):
         writer.call(wire.multi(wire.MULTI, [wire.set_data("/value", b"")] * 1000))
 

@@ -9,6 +9,8 @@ from harness.cluster import Cluster
 from harness.environment import BINARY
 from harness.ports import HOST
 
+from .servers import EXIT_STATUS
+
 # As in a container. Root then cannot see the descriptors of a process with more capabilities.
 WITHOUT_PTRACE = ["setpriv", "--inh-caps=-all", "--bounding-set=-sys_ptrace"]
 
@@ -22,8 +24,16 @@ def move(server, *keys):
 
 
 def check(server, prefix=()):
+    """The exit status, and the report on one line."""
     argv = [*prefix, BINARY, "check", server.config]
-    return " ".join(subprocess.run(argv, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT, check=False).stdout.split())
+    result = subprocess.run(argv, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT, check=False)
+    return result.returncode, " ".join(result.stdout.split())
+
+
+def assert_must_not_stop(server, prefix=()):
+    status, report = check(server, prefix)
+    assert "stopping it now risks an outage" in report
+    assert status == EXIT_STATUS["no-go"], report
 
 
 def test_a_voter_whose_client_port_refuses_the_query(scope):
@@ -32,7 +42,7 @@ def test_a_voter_whose_client_port_refuses_the_query(scope):
     wait("a client to take the only connection", moved.client)
 
     move(moved, "server.1")
-    assert "stopping it now risks an outage" in check(moved)
+    assert_must_not_stop(moved)
 
 
 @pytest.mark.needs("root", "setpriv")
@@ -41,11 +51,12 @@ def test_a_voter_whose_sockets_are_hidden(scope):
     other.stop()
 
     move(moved, "server.1", "clientPortAddress")
-    assert "stopping it now risks an outage" in check(moved, WITHOUT_PTRACE)
+    assert_must_not_stop(moved, WITHOUT_PTRACE)
 
 
 def test_a_leader_is_known_from_the_others_votes(scope):
     *_, leader = Cluster(scope).configure("ooo").start()
 
     move(leader, "server.3", "clientPortAddress")
-    assert "restart it last" in check(leader)
+    _, report = check(leader)
+    assert "restart it last" in report

@@ -31,7 +31,7 @@ def connect(server, count):
 
 
 def send_together(server, clients, requests_of):
-    server.process.send_signal(signal.SIGSTOP)
+    server.freeze()
     for n, client in enumerate(clients):
         client.send(requests_of(n))
     server.process.send_signal(signal.SIGCONT)
