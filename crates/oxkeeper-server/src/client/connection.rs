@@ -15,6 +15,7 @@ mod reads;
 mod requests;
 mod session;
 mod waits;
+mod write_error;
 
 use super::accept;
 use super::accounting::Recorder;
@@ -284,8 +285,11 @@ impl Connection {
         if self.output.sender.has_gaps() {
             self.fill_gaps(port, scratch);
         }
-        if let Err(error) = self.output.sender.send_unsent() {
-            return self.on_write_error(&error);
+        let sent = self.output.sender.send_unsent();
+        if let Err(error) = sent.and_then(|()| self.check_reset())
+            && !self.survives_write_error(port, &error)
+        {
+            return Turn::Closed;
         }
 
         if self.is_closing() {
@@ -338,7 +342,8 @@ impl Connection {
 
         let is_throttled = self.flow.reason() == Some(Wait::Throttle);
         match sent {
-            Err(error) => self.on_write_error(&error),
+            Err(error) if self.survives_write_error(port, &error) => Turn::Again,
+            Err(_) => Turn::Closed,
             Ok(()) if self.is_closing() => self.continue_closing(port, scratch),
             Ok(()) if is_throttled && !self.has_output_to_do() => Turn::Stalled,
             Ok(()) if self.has_work_left(port) => Turn::Again,
@@ -414,13 +419,6 @@ impl Connection {
             out.len() > self.output.allowance && port.core.memory.are_buffers_half_full();
 
         self.turn.work > 0 && (is_budget_spent || must_send) || self.is_reading_in_slices()
-    }
-
-    fn on_write_error(&self, error: &io::Error) -> Turn {
-        if !self.is_closing() {
-            self.log_close(&format!("write failed: {error}"));
-        }
-        Turn::Closed
     }
 
     /// Stops processing requests and logs the reason. Remaining output is still sent, unless

@@ -38,6 +38,8 @@ pub(super) struct Input {
     /// The client has closed its side. No further event will come, so reading must continue to the
     /// end of the stream.
     pub has_ended: bool,
+    /// The client has left, and a closeSession was among its last requests.
+    has_final_close: bool,
     has_new_bytes: bool,
     /// The rest of the next request stays in the socket until there is memory for it.
     pub lacks_room: bool,
@@ -170,6 +172,32 @@ impl Input {
         result
     }
 
+    /// After the client has left: reads ahead up to `bytes_max`, and returns whether a closeSession
+    /// was waiting.
+    pub(super) fn find_final_close(&mut self, socket: &TcpStream, bytes_max: usize) -> bool {
+        if !self.has_final_close {
+            self.has_ended = true;
+            self.is_readable = true;
+            self.read_ahead(socket, bytes_max, usize::MAX);
+            self.has_final_close = self.holds_close();
+        }
+        self.has_final_close
+    }
+
+    fn holds_close(&self) -> bool {
+        let close = OpCode::CloseSession.number().to_be_bytes();
+        let mut rest = self.pending.iter().chain(&self.ahead);
+
+        while let Some(length) = announced_frame(rest.clone()) {
+            let opcode = rest.clone().take(length).skip(PREFIX_BYTES + XID_BYTES);
+            if opcode.take(close.len()).eq(&close) {
+                return true;
+            }
+            rest.nth(length - 1);
+        }
+        false
+    }
+
     fn push(&mut self, input: &[u8]) {
         self.ahead.extend(input);
         self.unsearched = self.unsearched.saturating_add(input.len());
@@ -290,6 +318,31 @@ mod tests {
         let mut it = Input::default();
         it.keep(&1_000_000_i32.to_be_bytes());
         assert!(it.memory() < 100);
+    }
+
+    #[test]
+    fn a_close_is_found_only_as_a_request_of_its_own() {
+        const CLOSE: &[u8] = b"\0\0\0\x08\0\0\0\x07\xff\xff\xff\xf5";
+        let wrapped: &[u8] = &[b"\0\0\0\x0c", CLOSE].concat();
+        let cases = [
+            ([wrapped, CLOSE, PING], true),
+            ([PING, wrapped, CLOSE], true),
+            ([PING, PING, wrapped], false),
+            ([PING, PING, &CLOSE[..11]], false),
+            ([PING, b"\xff\xff\xff\xff", CLOSE], false),
+        ];
+
+        for (requests, expected) in cases {
+            let input = requests.concat();
+            for split in 0..input.len() {
+                let it = Input {
+                    pending: input[..split].to_vec(),
+                    ahead: input[split..].to_vec().into(),
+                    ..Input::default()
+                };
+                assert_eq!(it.holds_close(), expected, "{requests:?} at {split}");
+            }
+        }
     }
 
     #[test]

@@ -163,9 +163,14 @@ impl Sender {
         !self.unsent.is_empty() && !self.is_blocked
     }
 
+    /// Discards the unsent bytes before the first gap.
+    pub(crate) fn forget_waiting(&mut self) {
+        self.unsent = Unsent::default();
+    }
+
     /// Discards the unsent bytes.
     pub fn forget_unsent(&mut self) {
-        self.unsent = Unsent::default();
+        self.forget_waiting();
         self.after_gaps = VecDeque::new();
     }
 

@@ -1,0 +1,51 @@
+//! What a connection does when its output cannot be sent.
+//!
+//! The Go and C clients wait only about a second for the response to their closeSession, and then
+//! close the socket. If that request is behind writes that wait, the responses to earlier writes
+//! fail before it is taken. ZooKeeper would have read it already, so it must still take effect.
+//!
+//! Any other connection ends at once. Its requests would renew a dead client's session, and it
+//! would count against `maxClientCnxns` while a live client reconnects.
+
+use super::{Connection, Phase};
+use crate::client::port::ClientPort;
+use crate::observability::metrics::wait::Wait;
+use std::io::{self, ErrorKind};
+
+impl Connection {
+    /// A writer that waits for its turn sends nothing, so no write would report a reset.
+    #[inline]
+    pub(super) fn check_reset(&self) -> io::Result<()> {
+        if self.input.has_ended
+            && matches!(self.flow.reason(), Some(Wait::Window | Wait::Pipeline))
+            && let Ok(Some(error)) = self.output.sender.socket.take_error()
+        {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the connection goes on with the input that has arrived.
+    #[cold]
+    pub(super) fn survives_write_error(&mut self, port: &ClientPort, error: &io::Error) -> bool {
+        let has_client_left = matches!(
+            error.kind(),
+            ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+        );
+        let socket = &self.output.sender.socket;
+        let bytes_max = port.core.memory.read_ahead_max();
+
+        if has_client_left
+            && self.protocol.phase() == Phase::Established
+            && self.input.find_final_close(socket, bytes_max)
+        {
+            self.output.sender.forget_waiting();
+            return true;
+        }
+
+        if !self.is_closing() {
+            self.log_close(&format!("write failed: {error}"));
+        }
+        false
+    }
+}
