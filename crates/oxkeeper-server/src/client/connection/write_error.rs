@@ -13,12 +13,14 @@ use crate::observability::metrics::wait::Wait;
 use std::io::{self, ErrorKind};
 
 impl Connection {
-    /// A writer that waits for its turn sends nothing, so no write would report a reset.
+    /// A writer that waits for its turn sends nothing, so no write would report a reset. After an
+    /// orderly close the error is `BrokenPipe`, and the writer keeps that turn.
     #[inline]
     pub(super) fn check_reset(&self) -> io::Result<()> {
         if self.input.has_ended
             && matches!(self.flow.reason(), Some(Wait::Window | Wait::Pipeline))
             && let Ok(Some(error)) = self.output.sender.socket.take_error()
+            && error.kind() == ErrorKind::ConnectionReset
         {
             return Err(error);
         }
@@ -32,12 +34,9 @@ impl Connection {
             error.kind(),
             ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
         );
-        let socket = &self.output.sender.socket;
-        let bytes_max = port.core.memory.read_ahead_max();
-
         if has_client_left
             && self.protocol.phase() == Phase::Established
-            && self.input.find_final_close(socket, bytes_max)
+            && self.may_have_close(port)
         {
             self.output.sender.forget_waiting();
             return true;
@@ -47,5 +46,15 @@ impl Connection {
             self.log_close(&format!("write failed: {error}"));
         }
         false
+    }
+
+    /// Whether a closeSession has arrived, or may be in a writer's input that does not fit in memory.
+    fn may_have_close(&mut self, port: &ClientPort) -> bool {
+        let sender = &self.output.sender;
+        let is_writer = sender.order.writes() > 0 || self.flow.is_stalled();
+        let bytes_max = port.core.memory.read_ahead_max();
+
+        self.input.find_final_close(&sender.socket, bytes_max)
+            || (is_writer && sender.socket.arrived() > 0)
     }
 }
