@@ -1,4 +1,4 @@
-"""A client leaves while its writes wait for a stalled disk. Only a closeSession makes the server take them all."""
+"""Clients leave while their writes wait for a stalled disk. A closeSession behind those writes must take effect."""
 
 import fcntl
 import termios
@@ -11,28 +11,36 @@ from harness.cluster import Cluster
 
 pytestmark = pytest.mark.needs("strace")
 
+SETTINGS = "tickTime=500", "maxSessionTimeout=600000", "maxClientCnxns=0"
 # Together they exceed the first window of writes several times.
 WRITES = [wire.set_data("/value", bytes(100_000))] * 40
 CLOSE = (wire.CLOSE_SESSION, b"")
 
 
-def leave_in_a_stall(scope, requests, timeout_ms):
-    """Returns the server and its stall, once all requests have arrived and the owner of /lock is gone."""
-    [server] = Cluster(scope).configure("o", "tickTime=500", "maxSessionTimeout=600000", memory_limit_mib=2048).start()
-    owner = server.client(timeout_ms=timeout_ms)
-    owner.create("/value")
-    owner.create("/lock", ephemeral=True)
+def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=2048):
+    """Returns the server and its stall, once all requests have arrived and the owners of the locks are gone."""
+    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=memory_limit_mib).start()
+    owners = [server.client(timeout_ms=timeout_ms) for _ in range(clients)]
+    owners[0].create("/value")
+    for n, owner in enumerate(owners):
+        owner.create(f"/value/lock{n}", ephemeral=True)
 
     stall = server.stall_disk()
-    owner.send(requests)
-    wait("the requests to arrive", lambda: fcntl.ioctl(owner.socket, termios.TIOCOUTQ, bytes(4)) == bytes(4))
-    owner.disconnect()
+    for owner in owners:
+        owner.send(requests)
+    wait("the requests to arrive", lambda: all(map(has_sent_all, owners)))
+    for owner in owners:
+        owner.disconnect()
     return server, stall
+
+
+def has_sent_all(client):
+    return fcntl.ioctl(client.socket, termios.TIOCOUTQ, bytes(4)) == bytes(4)
 
 
 def writes_at_release(server):
     other = server.client(timeout_ms=600_000)
-    wait("the lock to go", lambda: not other.exists("/lock"))
+    wait("the locks to go", lambda: not other.children("/value"))
     return wire.stat(other.call(wire.operation(wire.EXISTS, "/value", b"\0"))).version
 
 
@@ -43,6 +51,15 @@ def test_a_close_behind_waiting_writes_takes_effect(scope):
 
     equal(writes_at_release(server), len(WRITES))
     equal(server.mntr("stale_sessions_expired"), 0)
+
+
+def test_a_close_takes_effect_without_memory_to_read_ahead(scope):
+    # They fit in a socket's receive buffer.
+    writes = [wire.set_data("/value", bytes(10_000))] * 6
+    server, stall = leave_in_a_stall(scope, [*writes, CLOSE], timeout_ms=600_000, clients=300, memory_limit_mib=64)
+    stall.stop()
+
+    equal(writes_at_release(server), 300 * len(writes))
 
 
 def test_a_reset_without_a_close_ends_the_connection_during_the_stall(scope):
