@@ -4,8 +4,9 @@
 //! close the socket. If that request is behind writes that wait, the responses to earlier writes
 //! fail before it is taken. ZooKeeper would have read it already, so it must still take effect.
 //!
-//! Any other connection ends at once. Its requests would renew a dead client's session, and it
-//! would count against `maxClientCnxns` while a live client reconnects.
+//! A connection whose input is known to hold no closeSession ends at once. Its requests would renew
+//! a dead client's session, and it would count against `maxClientCnxns` while a live client
+//! reconnects. A closeSession that is still in the client's socket is lost.
 
 use super::{Connection, Phase};
 use crate::client::port::ClientPort;
