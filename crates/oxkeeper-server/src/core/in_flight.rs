@@ -49,8 +49,9 @@ impl InFlight {
 
         // The disk's queue and Zab's history share the encoded transactions.
         let encoded = held.transactions.max(disk.bytes());
-        let others = held.own_requests + unreserved_transactions(&core.memory, held) + held.held;
-        self.writes.resize(others + encoded);
+        let reserved = reserved_by_link(&core.memory, held);
+        let others = held.own_requests + (held.transactions - reserved) + held.held;
+        self.writes.resize(others + (encoded - reserved));
         self.history.resize(held.history.saturating_sub(encoded));
 
         // What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and
@@ -63,15 +64,16 @@ impl InFlight {
     }
 }
 
-/// The link has reserved memory for the transactions that a learner gets before UPTODATE.
+/// The part of the transactions in flight that the link's reservation covers. Until UPTODATE, it
+/// reserves for their packets, whose values the decoded and the encoded form share.
 #[inline]
-fn unreserved_transactions(memory: &MemoryState, held: Footprint) -> usize {
+fn reserved_by_link(memory: &MemoryState, held: Footprint) -> usize {
     if !held.is_catching_up {
-        return held.transactions;
+        return 0;
     }
 
     let reserved = memory.ledger.balance(Account::Synchronisation);
-    held.transactions.saturating_sub(reserved as usize)
+    held.transactions.min(reserved as usize)
 }
 
 #[cfg(test)]
@@ -80,18 +82,23 @@ mod tests {
 
     #[test]
     fn transactions_that_synchronise_a_learner_are_reserved_once() {
-        let memory = MemoryState::default();
-        let mut diff = memory.ledger.open(Account::Synchronisation);
+        let core = CoreQueue::default();
+        let mut in_flight = InFlight::new(&core.memory);
+        let mut diff = core.memory.ledger.open(Account::Synchronisation);
         diff.resize(900);
 
-        let unreserved = |is_catching_up| {
+        let mut writes_and_history = |is_catching_up, transactions| {
             let held = Footprint {
-                transactions: 1000,
+                transactions,
+                history: transactions,
                 is_catching_up,
                 ..Footprint::default()
             };
-            unreserved_transactions(&memory, held)
+            in_flight.report(&core, held, &Backlog::default(), Millis(0));
+            in_flight.writes.bytes() + in_flight.history.bytes()
         };
-        assert_eq!([true, false].map(unreserved), [100, 1000]);
+        assert_eq!(writes_and_history(true, 900), 0);
+        assert_eq!(writes_and_history(true, 1000), 200);
+        assert_eq!(writes_and_history(false, 1000), 2000);
     }
 }
