@@ -117,9 +117,10 @@ impl Executor {
                 );
             }
             Step::Drop { slot } => {
-                if self.slot(*slot).take().is_none() {
+                if self.slot(*slot).is_none() {
                     lines.push(format!("c{slot} is not open"));
                 }
+                self.disconnect(*slot);
             }
             Step::Request { slot, xid, request } => {
                 self.open_if_closed(*slot, &mut lines);
@@ -163,6 +164,14 @@ impl Executor {
         &mut self.slots[slot]
     }
 
+    /// ZooKeeper's close removes the session from `sessionMap`, whichever connection it has by then.
+    /// If a resume overtakes that, the next resume leaves the previous connection open.
+    fn disconnect(&mut self, slot: usize) {
+        if let Some(open) = self.slot(slot).take() {
+            open.connection.close();
+        }
+    }
+
     fn open(
         &mut self,
         slot: usize,
@@ -202,7 +211,7 @@ impl Executor {
         };
 
         // Close the slot's previous connection first. Its session stays open.
-        *self.slot(slot) = None;
+        self.disconnect(slot);
         let connection = match Connection::open(self.address, TIMEOUT) {
             Ok(connection) => connection,
             Err(e) => {

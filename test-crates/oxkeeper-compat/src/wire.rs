@@ -6,7 +6,7 @@ use oxkeeper_proto::client::{ConnectResponse, XID_EVENT};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::Xid;
 use std::io::{ErrorKind, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The result of a read.
@@ -51,6 +51,12 @@ impl Connection {
                 _ => Received::Closed,
             },
         }
+    }
+
+    /// Closes it, and waits until the server has closed its end.
+    pub(crate) fn close(mut self) {
+        let _ = self.stream.shutdown(Shutdown::Write);
+        let _ = std::io::copy(&mut self.stream, &mut std::io::sink());
     }
 
     /// Sends a connect request and waits for the response.
