@@ -229,6 +229,30 @@ def test_followers_keep_their_limit_in_a_burst_of_a_zookeeper_leader(scope, coun
     assert max(follower.peak_mib() for follower in followers) < LIMIT_MIB
 
 
+@pytest.mark.needs("zookeeper")
+def test_a_follower_keeps_its_limit_in_a_diff_of_acls(scope):
+    """The DIFF would fit, but decoded it takes five times its size."""
+    cluster = Cluster(scope).configure("ojj", *SETTINGS)
+    follower = cluster.servers[0]
+    follower.configure(f"memoryLimitInMb={LIMIT_MIB}")
+    writer = cluster.start()[2].client(timeout_ms=600_000)
+    writer.create("/value")
+    follower.client().sync()
+    follower.stop()
+
+    acl = wire.acl(*[(31, "ip", f"127.0.0.{n}") for n in range(20)])
+    churn = wire.multi(wire.MULTI, [wire.create("/node", acl=acl), wire.delete("/node")] * 80)
+    # ZooKeeper sends up to 500 transactions from memory.
+    for _ in range(450):
+        writer.call(churn)
+    writer.call(wire.set_data("/value", b""))
+
+    follower.start()
+    wait("the follower", follower.mode)
+    equal(version(follower.client()), 1)
+    assert follower.peak_mib() < LIMIT_MIB
+
+
 def start_full(scope, observers=0):
     """`/value` has the largest size and `/small` 200 bytes, so overwriting them needs no room."""
     cluster = Cluster(scope)

@@ -4,7 +4,7 @@ use crate::extension::capability::{self, Capabilities};
 
 pub use crate::extension::flow_control::{LagNotice, Permit, WritePause};
 pub use crate::splice::{SharedBytes, Splices};
-pub use crate::txn::node_write::{is_node_write, multi_parts, write_time};
+pub use crate::txn::node_write::{copied_bytes, is_node_write, multi_parts, write_time};
 
 // These are defined with the released bits, so that no bit is assigned twice.
 pub const COMMITS_IN_GRANTS: Capabilities = capability::COMMITS_IN_GRANTS;

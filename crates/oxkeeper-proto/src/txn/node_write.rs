@@ -1,7 +1,7 @@
 //! Reads single facts from encoded writes, without decoding them.
 
-use crate::jute::Reader;
-use oxkeeper_types::OpCode;
+use crate::jute::{DecodeError, Reader};
+use oxkeeper_types::{Acl, OpCode};
 
 /// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a
 /// refusal.
@@ -26,6 +26,63 @@ pub fn multi_parts(bytes: &[u8]) -> usize {
         }
         _ => 0,
     }
+}
+
+/// The memory that decoding allocates for a transaction's paths and ACLs. Its values are shared
+/// with `bytes`. A malformed record counts for nothing, since it cannot be decoded.
+#[inline]
+pub fn copied_bytes(bytes: &[u8]) -> usize {
+    let mut r = Reader::unbounded(bytes.get(super::TYPE_BYTES.start..).unwrap_or_default());
+    let copied = r.int().and_then(|op| {
+        if op != OpCode::Multi.number() {
+            return copied_from_record(op, &mut r);
+        }
+
+        sum_over_items(&mut r, |r| {
+            let op = r.int()?;
+            copied_from_record(op, &mut Reader::unbounded(r.buffer()?.unwrap_or_default()))
+        })
+    });
+    copied.unwrap_or(0)
+}
+
+type Copied = Result<usize, DecodeError>;
+
+#[inline]
+fn copied_from_record(op: i32, r: &mut Reader) -> Copied {
+    use OpCode::*;
+
+    match OpCode::from_number(op) {
+        Some(Create | Create2 | CreateContainer | CreateTtl) => {
+            let path = copied_text(r)?;
+            let _value = r.buffer()?;
+            Ok(path + copied_acl(r)?)
+        }
+        Some(SetAcl) => Ok(copied_text(r)? + copied_acl(r)?),
+        Some(SetData | Reconfig | Delete | DeleteContainer | Check) => copied_text(r),
+        Some(CloseSession) => sum_over_items(r, |r| Ok(size_of::<String>() + copied_text(r)?)),
+        _ => Ok(0),
+    }
+}
+
+fn copied_acl(r: &mut Reader) -> Copied {
+    sum_over_items(r, |r| {
+        let _perms = r.int()?;
+        Ok(size_of::<Acl>() + copied_text(r)? + copied_text(r)?)
+    })
+}
+
+#[inline]
+fn copied_text(r: &mut Reader) -> Copied {
+    /// Allocators round small blocks up to a multiple of this.
+    const ALIGNMENT_BYTES: usize = 16;
+
+    let text = r.buffer()?.unwrap_or_default();
+    Ok(text.len().next_multiple_of(ALIGNMENT_BYTES))
+}
+
+fn sum_over_items(r: &mut Reader, item: impl Fn(&mut Reader) -> Copied) -> Copied {
+    (0..r.count()?.unwrap_or(0)).map(|_| item(r)).sum()
 }
 
 /// The time of an encoded transaction, if it [`is_node_write`].

@@ -3,7 +3,7 @@
 
 use crate::shared::memory::{Account, MemoryState, Reservation};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::internal::multi_parts;
+use oxkeeper_proto::internal::{copied_bytes, multi_parts};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::internal::parts_weight;
 use oxkeeper_types::Zxid;
@@ -11,11 +11,17 @@ use oxkeeper_types::Zxid;
 /// A learner holds a transaction as two packets, and in decoded form.
 const TXN_OVERHEAD_BYTES: usize = 512;
 
+/// The overhead of a transaction, and of each part of a multi, includes this much for a usual path
+/// and ACL.
+const USUAL_COPIED_BYTES: usize = 128;
+
 /// The memory that a learner needs to hold an encoded transaction. The parts of a multi share their
 /// packets.
 #[inline]
 pub(crate) fn held_bytes(txn: &[u8]) -> usize {
-    txn.len() + TXN_OVERHEAD_BYTES + parts_weight(multi_parts(txn))
+    let parts = multi_parts(txn);
+    let unusual = copied_bytes(txn).saturating_sub(USUAL_COPIED_BYTES * (1 + parts));
+    txn.len() + TXN_OVERHEAD_BYTES + parts_weight(parts) + unusual
 }
 
 /// A snapshot closes the learner's client connections, which a DIFF keeps for about this long.
@@ -137,7 +143,7 @@ mod tests {
     use super::*;
     use oxkeeper_launcher::records;
     use oxkeeper_proto::txn::Txn;
-    use oxkeeper_types::SessionId;
+    use oxkeeper_types::{Acl, Id, Perms, SessionId};
 
     /// Receives 150 transactions of 100 kB. Returns after how many it requests a snapshot.
     fn gives_up_after(last: Zxid, tree_bytes: u64, ms_per_txn: u64) -> Option<u64> {
@@ -155,14 +161,44 @@ mod tests {
         })
     }
 
+    fn overhead_of(txn: Txn) -> usize {
+        let mut encoded = Vec::new();
+        records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
+        held_bytes(&encoded) - encoded.len()
+    }
+
     #[test]
-    fn a_multi_is_held_for_each_of_its_parts() {
-        let overhead_of = |txn| {
-            let mut encoded = Vec::new();
-            records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
-            held_bytes(&encoded) - encoded.len()
+    fn paths_and_acls_are_held_again_when_decoded_and_values_are_not() {
+        let long = "/".repeat(1600);
+        let acl = |entries| vec![Acl::new(Perms(1), Id::new("ip", "10.0.0.1")); entries];
+        let create = |path: &str, entries| Txn::CreateContainer {
+            path: path.into(),
+            data: Some(vec![0; 10_000].into()),
+            acl: acl(entries),
+            parent_cversion: 1,
+        };
+        let set_acl = Txn::SetAcl {
+            path: "/a".into(),
+            acl: acl(20),
+            version: 1,
+        };
+        let check = Txn::Check {
+            path: long.clone(),
+            version: 1,
+        };
+        let close = Txn::CloseSession {
+            paths: Some(vec!["/a".into(); 100]),
         };
 
+        assert_eq!(overhead_of(create("/a", 1)), 512);
+        assert_eq!(overhead_of(create(&long, 20)), 384 + 1600 + 20 * 88);
+        assert_eq!(overhead_of(set_acl), 384 + 16 + 20 * 88);
+        assert_eq!(overhead_of(close), 384 + 100 * 40);
+        assert_eq!(overhead_of(Txn::Multi(vec![check; 10])), 384 + 10 * 1728);
+    }
+
+    #[test]
+    fn a_multi_is_held_for_each_of_its_parts() {
         let part = Txn::Error { code: 100 };
         assert_eq!(overhead_of(part.clone()), 512);
         assert_eq!(overhead_of(Txn::Multi(vec![part; 10])), 512 + 2560);
