@@ -379,6 +379,22 @@ impl TcpStream {
         }
     }
 
+    /// Copies up to `bytes_max` of the bytes that have arrived, and leaves them unread. Returns
+    /// nothing under TLS. Not API.
+    #[doc(hidden)]
+    pub fn peek_arrived(&self, bytes_max: usize) -> Vec<u8> {
+        let mut bytes = vec![0; self.arrived().min(bytes_max)];
+        let length = match &self.0 {
+            _ if bytes.is_empty() => Ok(0),
+            Stream::Real(socket) => socket.peek(&mut bytes),
+            Stream::Simulated(socket) => socket.receive(&mut bytes, true, false),
+            Stream::Secured(_) => Ok(0),
+        };
+
+        bytes.truncate(length.unwrap_or(0));
+        bytes
+    }
+
     /// Whether a read of `n` bytes out of `requested` drained the socket, so that more data will
     /// raise an event.
     #[inline]

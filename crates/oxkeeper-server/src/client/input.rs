@@ -172,21 +172,31 @@ impl Input {
         result
     }
 
-    /// After the client has left: reads ahead up to `bytes_max`, and returns whether a closeSession
-    /// was waiting.
-    pub(super) fn find_final_close(&mut self, socket: &TcpStream, bytes_max: usize) -> bool {
-        if !self.has_final_close {
-            self.has_ended = true;
-            self.is_readable = true;
-            self.read_ahead(socket, bytes_max, usize::MAX);
-            self.has_final_close = self.holds_close();
+    /// After the client has left: returns whether a closeSession is waiting, or `None` if some input
+    /// could not be searched. It reads ahead up to `kept_max`, and peeks at up to `peeked_max` more.
+    pub(super) fn find_final_close(
+        &mut self,
+        socket: &TcpStream,
+        kept_max: usize,
+        peeked_max: usize,
+    ) -> Option<bool> {
+        if self.has_final_close {
+            return Some(true);
         }
-        self.has_final_close
+
+        self.has_ended = true;
+        self.is_readable = true;
+        self.read_ahead(socket, kept_max, usize::MAX);
+        let peeked = socket.peek_arrived(peeked_max);
+        self.has_final_close = self.holds_close(&peeked);
+
+        let is_known = self.has_final_close || peeked.len() >= socket.arrived();
+        is_known.then_some(self.has_final_close)
     }
 
-    fn holds_close(&self) -> bool {
+    fn holds_close(&self, peeked: &[u8]) -> bool {
         let close = OpCode::CloseSession.number().to_be_bytes();
-        let mut rest = self.pending.iter().chain(&self.ahead);
+        let mut rest = self.pending.iter().chain(&self.ahead).chain(peeked);
 
         while let Some(length) = announced_frame(rest.clone()) {
             let opcode = rest.clone().take(length).skip(PREFIX_BYTES + XID_BYTES);
@@ -335,12 +345,13 @@ mod tests {
         for (requests, expected) in cases {
             let input = requests.concat();
             for split in 0..input.len() {
+                let (read, peeked) = input.split_at(split);
                 let it = Input {
-                    pending: input[..split].to_vec(),
-                    ahead: input[split..].to_vec().into(),
+                    pending: read[..split / 2].to_vec(),
+                    ahead: read[split / 2..].to_vec().into(),
                     ..Input::default()
                 };
-                assert_eq!(it.holds_close(), expected, "{requests:?} at {split}");
+                assert_eq!(it.holds_close(peeked), expected, "{requests:?} at {split}");
             }
         }
     }

@@ -49,13 +49,16 @@ impl Connection {
         false
     }
 
-    /// Whether a closeSession has arrived, or may be in a writer's input that does not fit in memory.
+    /// Whether a closeSession has arrived, or may be in a writer's input that cannot be searched.
     fn may_have_close(&mut self, port: &ClientPort) -> bool {
         let sender = &self.output.sender;
         let is_writer = sender.order.writes() > 0 || self.flow.is_stalled();
-        let bytes_max = port.core.memory.read_ahead_max();
+        let memory = &port.core.memory;
 
-        self.input.find_final_close(&sender.socket, bytes_max)
-            || (is_writer && sender.socket.arrived() > 0)
+        // The copy of what stays in the socket is freed within this turn.
+        let peeked_max = memory.buffers_half() as usize;
+        self.input
+            .find_final_close(&sender.socket, memory.read_ahead_max(), peeked_max)
+            .unwrap_or(is_writer)
     }
 }
