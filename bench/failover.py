@@ -70,7 +70,7 @@ class Writers:
             sys.exit("bench/failover.py: ZooKeeper's rate is still rising; run again on an idle machine")
 
 
-def measure(subject: str, rounds: int) -> Generator[dict[str, list[Session]], None, None]:
+def measure(subject: str, rounds: int) -> Generator[dict[str, list[Session]]]:
     """After each round, yields the sessions so far by the table's row."""
     rows: dict[str, list[Session]] = defaultdict(list)
     is_java = not os.path.isfile(subject)

@@ -7,7 +7,7 @@ permissions: {contents: read}
 jobs:
   advisories:
     runs-on: ubuntu-latest
-    container: "rust:1.95-bookworm"
+    container: "rust:1.100-bookworm"
     steps:
       - uses: actions/checkout@v6
       - run: cargo install --locked --debug cargo-deny
@@ -33,13 +33,13 @@ jobs:
     runs-on: ubuntu-latest
     # With cgroup v2, only the real root may both hold processes and pass controllers to its
     # children. The Docker engine of the part `docker` therefore needs the runner's hierarchy.
-    container: {image: "rust:1.95-bookworm", options: --privileged --cgroupns=host --shm-size=4g}
+    container: {image: "rust:1.100-bookworm", options: --privileged --cgroupns=host --shm-size=4g}
     timeout-minutes: 300
     env: {CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_DEBUG: none}
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0}
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/languages
       - uses: actions/cache@v5
         with:
           path: target/semver/bin

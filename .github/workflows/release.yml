@@ -7,11 +7,11 @@ permissions: {contents: read}
 jobs:
   release:
     runs-on: ubuntu-latest
-    container: {image: "rust:1.95-bookworm", options: --privileged}
+    container: {image: "rust:1.100-bookworm", options: --privileged}
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/languages
       - run: git config --global --add safe.directory "$PWD"
       # The static binary contains this glibc.
       - run: apt-get update && apt-get install -y libc6-dev

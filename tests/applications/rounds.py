@@ -23,7 +23,7 @@ def build(name):
     out = ROOT / "target/applications" / f"{name}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:8]}"
     listed = out / "classpath"
     if not listed.exists():
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:build-classpath"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath"
         subprocess.run(["mvn", "-B", "-q", "-f", pom, f"-P{name}", f"-Dmdep.outputFile={listed}", goal], check=True)
     classpath = f"{out}:{listed.read_text()}"
     subprocess.run(["javac", "-nowarn", "-proc:none", "-d", out, "-cp", classpath, HERE / f"{name}Work.java"], check=True)

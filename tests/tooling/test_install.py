@@ -8,6 +8,13 @@ import pytest
 from harness.launcher import ROOT
 
 SERVICE_COMMANDS = ["invoke-rc.d", "update-rc.d", "deb-systemd-invoke", "deb-systemd-helper"]
+VERSIONS = {
+    "javac": "javac 25",
+    "mvn": "Apache Maven 3.10.3",
+    "go": "go version go1.27.5 linux/amd64",
+    "python3": "Python 3.15.1",
+    "node": "v27.0.0",
+}
 
 
 class Machine:
@@ -26,6 +33,8 @@ class Machine:
             self.mock(f"bin/{name}")
         self.mock("bin/id", "echo 0")
         self.mock("tests/python")
+        for name, version in VERSIONS.items():
+            self.mock(f"bin/{name}", f"echo {version}")
 
     def mock(self, path, script=""):
         file = self.root / path
@@ -55,7 +64,7 @@ def test_without_consent_or_root_it_prints_the_command(machine, user, arguments,
     assert done.returncode == 1
     assert "sudo apt-get install --no-install-recommends gcc " in done.stdout
     assert machine.calls("apt-get") == []
-    assert machine.calls("python"), "tools that need no root are still installed"
+    assert machine.calls("python "), "tools that need no root are still installed"
 
 
 @pytest.mark.parametrize(("arguments", "ci"), [(["--install"], ""), ([], "true")])
@@ -86,13 +95,27 @@ def test_neither_it_nor_a_package_controls_a_service(machine):
 
 
 def test_an_unknown_package_is_reported_and_keeps_no_other_out(machine):
-    machine.mock("bin/apt-get", 'case "$*" in *maven*) echo "E: no such package"; exit 100 ;; esac')
+    machine.mock("bin/apt-get", 'case "$*" in *socat*) echo "E: no such package"; exit 100 ;; esac')
 
     done = machine.install("--install")
 
     assert done.returncode == 1
-    assert "Not installed: maven: E: no such package" in done.stdout
+    assert "Not installed: socat: E: no such package" in done.stdout
     assert any(call.endswith(" prometheus") for call in machine.calls("apt-get install"))
+
+
+@pytest.mark.parametrize(
+    ("command", "script", "needed"),
+    [("mvn", "echo Apache Maven 3.9.11", "Maven 3.10"), ("javac", "echo javac 17.0.12", "Java 25"), ("go", "exit 127", "Go 1.27")],
+)
+def test_an_old_or_missing_language_is_named(machine, command, script, needed):
+    machine.mock(f"bin/{command}", script)
+
+    done = machine.install("--install")
+
+    assert done.returncode == 1
+    assert done.stdout.count("Not installed") == 1
+    assert f"Not installed: {needed} or later" in done.stdout
 
 
 @pytest.mark.parametrize("is_prebuilt", [True, False])

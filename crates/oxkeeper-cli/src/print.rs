@@ -32,7 +32,7 @@ fn date(ms: i64) -> String {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     match Timestamp::from_millisecond(ms) {
         Ok(time) => time
-            .to_zoned(zone)
+            .to_zoned_datetime(zone)
             .strftime("%a %b %d %H:%M:%S %Z %Y")
             .to_string(),
         // A server may send any number.

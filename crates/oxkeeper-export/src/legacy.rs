@@ -3,7 +3,7 @@
 use crate::json::Export;
 use crate::time::Since;
 use crate::timestamp::parse_timestamp;
-use jiff::{Timestamp, Zoned};
+use jiff::ZonedDateTime;
 
 #[doc(hidden)]
 #[deprecated(note = "internal to Oxkeeper, which now uses typed errors")]
@@ -13,8 +13,13 @@ pub fn read(input: &[u8]) -> Result<Export, String> {
 
 #[doc(hidden)]
 #[deprecated(note = "internal to Oxkeeper, which now uses typed errors")]
-pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
-    parse_timestamp(text, now).map_err(|error| error.to_string())
+pub fn parse(text: &str, now: &jiff02::Zoned) -> Result<jiff02::Timestamp, String> {
+    let now = now
+        .to_string()
+        .parse::<ZonedDateTime>()
+        .map_err(|error| error.to_string())?;
+    let time = parse_timestamp(text, &now).map_err(|error| error.to_string())?;
+    jiff02::Timestamp::from_nanosecond(time.as_nanosecond()).map_err(|error| error.to_string())
 }
 
 impl Since {

@@ -9,7 +9,7 @@ use crate::error::SinceError;
 use crate::timestamp::{civil, offset, parse_timestamp};
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 use oxkeeper_types::Zxid;
 use std::time::Duration;
 
@@ -45,10 +45,10 @@ impl Since {
             .map(fixed)
             .transpose()?
             .unwrap_or_else(TimeZone::system);
-        Since::parse_at(text, &Timestamp::now().to_zoned(zone))
+        Since::parse_at(text, &Timestamp::now().to_zoned_datetime(zone))
     }
 
-    fn parse_at(text: &str, now: &Zoned) -> Result<Since, SinceError> {
+    fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Since, SinceError> {
         let text = text.trim();
         if let Some(zxid) = parse_hex(text) {
             return Ok(Since::Zxid(Zxid(zxid)));
@@ -75,7 +75,7 @@ impl Since {
 /// The forms that are too vague for a restore: `14:25`, `yesterday 09:00 UTC`, or a date and time
 /// without a zone. A time of day means its latest occurrence, and a local time that occurred twice
 /// means the earlier.
-fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn informal(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     let earliest =
         |time: DateTime, zone: &TimeZone| zone.to_ambiguous_timestamp(time).earlier().ok();
     if let Some(time) = civil(text) {
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn since_takes_local_times_and_days() {
         let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
-        let now = now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap());
+        let now = now.to_zoned_datetime(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap());
         for (text, expected) in [
             ("14:25", "2026-03-01T20:25:00Z"),
             ("9:05:30 CST", "2026-03-01T15:05:30Z"),

@@ -4,7 +4,7 @@ use crate::error::TimeError;
 use crate::time::parse_duration;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 /// Without the zone, which may be any word.
 const LAYOUTS: [&str; 10] = [
@@ -35,7 +35,7 @@ const ZONES: [(&[&str], i8); 10] = [
 ];
 
 /// `now` also supplies this machine's time zone.
-pub fn parse_timestamp(text: &str, now: &Zoned) -> Result<Timestamp, TimeError> {
+pub fn parse_timestamp(text: &str, now: &ZonedDateTime) -> Result<Timestamp, TimeError> {
     let words = Vec::from_iter(text.split_whitespace());
     if let [span @ .., "ago"] = &words[..] {
         let duration = parse_duration(&span.join(" "))
@@ -149,7 +149,7 @@ mod tests {
         let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
         parse_timestamp(
             text,
-            &now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap()),
+            &now.to_zoned_datetime(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap()),
         )
         .map(|time| time.to_string())
         .map_err(|error| error.to_string())

@@ -96,10 +96,10 @@ impl RecordFile {
         }
 
         let mut lines = Vec::new();
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         // A crash may have left half a line.
         file.read_at(length.saturating_sub(1), &mut last)?;
-        lines.extend((last != [b'\n']).then_some(b'\n'));
+        lines.extend((last != *b"\n").then_some(b'\n'));
         for record in records {
             serde_json::to_writer(&mut lines, record)?;
             lines.push(b'\n');

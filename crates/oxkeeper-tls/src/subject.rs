@@ -135,9 +135,7 @@ pub(crate) fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
             Some(bytes.iter().copied().map(char::from).collect())
         }
         Tag::BmpString => {
-            let units = bytes
-                .chunks_exact(2)
-                .map(|unit| u16::from_be_bytes([unit[0], unit[1]]));
+            let units = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
             String::from_utf16(&units.collect::<Vec<_>>()).ok()
         }
         _ => None,

@@ -196,7 +196,7 @@ impl Core {
     pub(crate) fn claimed_epoch(&self) -> Option<Epoch> {
         match self.expected_snapshot {
             Some(ExpectedSnapshot::DisowningHistory) => Some(Epoch(0)),
-            _ => Some(self.epochs.current()).filter(|_| !self.health.is_degraded()),
+            _ => (!self.health.is_degraded()).then_some(self.epochs.current()),
         }
     }
 

@@ -25,6 +25,9 @@ pub(crate) static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: c_long = 1000;
 
+/// `mi_option_arena_purge_mult`, by which the delay is multiplied for whole free pages.
+const ARENA_PURGE_MULT: c_int = 24;
+
 /// `mi_option_page_max_reclaim`
 const PAGE_MAX_RECLAIM: c_int = 41;
 
@@ -142,6 +145,7 @@ pub(crate) unsafe fn stay_within(limit_bytes: u64) {
     // option's number.
     unsafe {
         mi_option_set_default(PURGE_DELAY, purge_delay_ms(limit_bytes));
+        mi_option_set_default(ARENA_PURGE_MULT, 1);
         mi_option_set_default(PAGE_MAX_RECLAIM, reclaimed_pages_max(limit_bytes));
     }
 }
@@ -152,14 +156,28 @@ mod tests {
 
     unsafe extern "C" {
         fn mi_option_get(option: c_int) -> c_long;
+        fn mi_usable_size(block: *const u8) -> usize;
     }
 
     #[test]
     fn the_options_have_not_been_renumbered() {
         // SAFETY: the signature is that of `mimalloc.h`, and the call checks the option's number.
-        let defaults = [PURGE_DELAY, PAGE_MAX_RECLAIM, PAGE_MAX_RECLAIM + 1]
-            .map(|option| unsafe { mi_option_get(option) });
-        assert_eq!(defaults, [DEFAULT_DELAY_MS, -1, 32]);
+        let defaults = [
+            PURGE_DELAY,
+            ARENA_PURGE_MULT,
+            PAGE_MAX_RECLAIM,
+            PAGE_MAX_RECLAIM + 1,
+        ]
+        .map(|option| unsafe { mi_option_get(option) });
+        assert_eq!(defaults, [DEFAULT_DELAY_MS, 4, -1, 32]);
+    }
+
+    /// This needs `MIMALLOC_DEFINES` from `.cargo/config.toml`.
+    #[test]
+    fn a_large_block_has_the_size_that_the_budget_counts() {
+        let block = vec![0_u8; 81 << 10];
+        // SAFETY: the signature is that of `mimalloc.h`, and the block comes from mimalloc.
+        assert_eq!(unsafe { mi_usable_size(block.as_ptr()) }, 96 << 10);
     }
 
     #[cfg(target_os = "linux")]

@@ -222,10 +222,9 @@ impl Heap {
         self.pagemap
             .read_exact_at(&mut self.entries, (start / self.page * ENTRY) as u64)?;
 
-        let present = |entry: &&[u8]| {
-            u64::from_ne_bytes((*entry).try_into().unwrap_or_default()) & PRESENT != 0
-        };
-        Ok(self.entries.chunks_exact(ENTRY).filter(present).count())
+        let present = |entry: &&[u8; ENTRY]| u64::from_ne_bytes(**entry) & PRESENT != 0;
+        let (entries, _) = self.entries.as_chunks();
+        Ok(entries.iter().filter(present).count())
     }
 
     /// A range that fails because memory is short or it is busy is retried after further growth.

@@ -236,7 +236,7 @@ fn a_server_whose_addresses_were_edited_does_not_count_as_stopped() {
 
     let ports = free_ports(7);
     let mut lines = format!("initLimit=10\nsyncLimit=5\nclientPort={}\n", ports[6]);
-    for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
+    for (id, pair) in (1..).zip(ports.as_chunks::<2>().0) {
         lines += &format!("server.{id}=127.0.0.1:{}:{}\n", pair[0], pair[1]);
     }
 

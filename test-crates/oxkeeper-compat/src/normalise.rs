@@ -216,9 +216,9 @@ pub fn password_of(id: SessionId) -> [u8; PASSWORD_BYTES] {
     const MASK: u64 = (1 << 48) - 1;
     let mut seed = ((id.0 as u64 ^ 0xb341_5c00) ^ 0x5_deec_e66d) & MASK;
     let mut password = [0; PASSWORD_BYTES];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut().0 {
         seed = (seed.wrapping_mul(0x5_deec_e66d).wrapping_add(0xb)) & MASK;
-        word.copy_from_slice(&((seed >> 16) as u32).to_le_bytes());
+        *word = ((seed >> 16) as u32).to_le_bytes();
     }
     password
 }

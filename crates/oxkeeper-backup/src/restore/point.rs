@@ -6,7 +6,7 @@ use crate::archive::replay::{Reached, Replay, Wanted};
 use crate::console::note;
 use crate::error::{Result, fatal};
 use crate::time::Time;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::Zxid;
 use std::fmt;
@@ -26,7 +26,7 @@ impl FromStr for Point {
             return Ok(Point::Zxid(zxid));
         }
 
-        let time = oxkeeper_export::internal::parse_timestamp(text, &Zoned::now())?;
+        let time = oxkeeper_export::internal::parse_timestamp(text, &ZonedDateTime::now())?;
         Ok(Point::Time(Time(time.as_millisecond())))
     }
 }

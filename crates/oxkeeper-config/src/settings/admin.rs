@@ -166,7 +166,7 @@ impl Metrics {
 
         Ok(Metrics {
             provider,
-            prometheus_address: Some(address).filter(|_| port >= 0),
+            prometheus_address: (port >= 0).then_some(address),
             summary_rotation_s: checked(
                 r.int("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")?,
             ),

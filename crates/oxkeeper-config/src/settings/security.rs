@@ -184,7 +184,7 @@ impl Security {
             sasl_super_password: secret(r, "SASLAuthenticationProvider.superPassword"),
             let_any_sasl_user_do_x: r.text_opt("letAnySaslUserDoX"),
             session_requires_sasl: r.security_flag("sessionRequireClientSASLAuth")?,
-            enforced_schemes: Some(schemes).filter(|_| enforced),
+            enforced_schemes: enforced.then_some(schemes),
             sasl_server_section: r.text("sasl.serverconfig"),
             jaas_file: r.path("java.security.auth.login.config"),
             allow_sasl_failed_clients: r.flag("allowSaslFailedClients")?,

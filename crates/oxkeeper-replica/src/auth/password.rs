@@ -21,9 +21,9 @@ pub const EXTENDED_SERVER_ID_MAX: i64 = 0xfe;
 pub fn session_password(session: SessionId) -> Password {
     let mut state = ((session.0 ^ SECRET) as u64 ^ MULTIPLIER) & STATE_MASK;
     let mut password = Password::default();
-    for chunk in password.chunks_exact_mut(4) {
+    for chunk in password.as_chunks_mut().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & STATE_MASK;
-        chunk.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *chunk = ((state >> 16) as u32).to_le_bytes();
     }
     password
 }

@@ -41,7 +41,7 @@ fn date_in(zone: &TimeZone, at: Millis) -> String {
     const ERA_MS: i64 = 146_097 * 86_400_000;
     let time =
         Timestamp::from_millisecond(at.0.rem_euclid(ERA_MS)).expect("a time between 1970 and 2370");
-    let time = time.to_zoned(zone.clone());
+    let time = time.to_zoned_datetime(zone.clone());
     let year = i64::from(time.year()) + 400 * at.0.div_euclid(ERA_MS);
 
     // Java prints a zone without an abbreviation as `GMT+08:00`.

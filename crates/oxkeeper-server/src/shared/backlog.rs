@@ -71,7 +71,7 @@ impl Backlog {
     pub(crate) fn on_submitted(&self, bytes: usize) {
         self.grow(bytes);
         let spend = |credit: usize| (credit > 0).then(|| credit.saturating_sub(bytes));
-        let _ = self.credit.fetch_update(Relaxed, Relaxed, spend);
+        let _ = self.credit.try_update(Relaxed, Relaxed, spend);
     }
 
     pub(crate) fn time_sync(&self, bytes: usize, ms: u64) {

@@ -51,7 +51,7 @@ impl Hosting {
         let admit = |room: u32| room.checked_sub(load_percent).filter(|left| *left > 0);
         if self
             .room_percent
-            .fetch_update(Relaxed, Relaxed, admit)
+            .try_update(Relaxed, Relaxed, admit)
             .is_err()
         {
             return;

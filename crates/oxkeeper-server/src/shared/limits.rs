@@ -165,7 +165,7 @@ impl Limit {
         let interval = 1_000_000_u64.div_ceil(self.entry.rate.max(1).into());
         slot(
             self.next_slot
-                .fetch_update(Relaxed, Relaxed, |next| Some(slot(next) + interval))
+                .try_update(Relaxed, Relaxed, |next| Some(slot(next) + interval))
                 .unwrap_or_default(),
         )
     }

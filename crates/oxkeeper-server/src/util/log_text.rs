@@ -5,7 +5,7 @@ use std::fmt::{Result, Write};
 
 /// As logback's `%d{ISO8601}`: `2026-12-18 01:28:57,659`.
 pub fn write_time(at: Timestamp, zone: &TimeZone, out: &mut impl Write) -> Result {
-    let time = at.to_zoned(zone.clone()).datetime();
+    let time = at.to_zoned_datetime(zone.clone()).datetime();
     let date = time.date();
     let time = time.time();
     let h = time.hour();

@@ -3,7 +3,7 @@
 //! ZooKeeper's tools follow the JVM's locale, but that is English unless `LANG` selects another.
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 /// Milliseconds in 400 years.
 const ERA_MS: i64 = 146_097 * 86_400_000;
@@ -29,7 +29,7 @@ impl Dates {
 
     /// The date, shifted into the supported range, and the years to add back. The calendar repeats
     /// every 400 years, so any value from a corrupt record can be formatted.
-    fn at(&self, millis: i64) -> (Zoned, i64) {
+    fn at(&self, millis: i64) -> (ZonedDateTime, i64) {
         let (eras, inside) = if (FIRST_MS..LAST_MS).contains(&millis) {
             (0, millis)
         } else {
@@ -39,11 +39,11 @@ impl Dates {
             )
         };
         let inside = Timestamp::from_millisecond(inside).expect("between the years 1200 and 9900");
-        (inside.to_zoned(self.0.clone()), 400 * eras)
+        (inside.to_zoned_datetime(self.0.clone()), 400 * eras)
     }
 
     /// The zone's abbreviation, or its offset in Java's format if it has none.
-    fn zone(&self, at: &Zoned) -> String {
+    fn zone(&self, at: &ZonedDateTime) -> String {
         let info = self.0.to_offset_info(at.timestamp());
         let name = info.abbreviation();
         if !name.starts_with(['+', '-']) {

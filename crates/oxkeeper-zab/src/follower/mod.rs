@@ -472,7 +472,7 @@ impl Follower {
         if !keeps_role {
             self.switch = Some(RoleSwitch {
                 at: now,
-                leader: Some(self.leader).filter(|_| leader_votes),
+                leader: leader_votes.then_some(self.leader),
             });
         }
         !keeps_role

@@ -266,10 +266,12 @@ impl Service {
     fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
         let supervisor = self.reporter.core.supervisor.clone();
         let start = Instant::now();
-        while self.storage.history.synced.load(Acquire) < committed.0
-            && start.elapsed() < LOG_WAIT
-            && supervisor.sleep(Duration::from_millis(2))
-        {}
+        while self.storage.history.synced.load(Acquire) < committed.0 && start.elapsed() < LOG_WAIT
+        {
+            if !supervisor.sleep(Duration::from_millis(2)) {
+                break;
+            }
+        }
 
         let progress = scan.progress.clone();
         let scan = scan.clone();

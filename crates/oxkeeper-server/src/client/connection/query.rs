@@ -96,7 +96,7 @@ impl Connection {
         let json = match self.reads.query.take() {
             Some(pending) => {
                 let result = lock(&pending).take();
-                self.reads.query = Some(pending).filter(|_| result.is_none());
+                self.reads.query = result.is_none().then_some(pending);
                 result
             }
             None => self.start_query(port, service, query),

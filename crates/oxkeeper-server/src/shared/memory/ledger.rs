@@ -153,7 +153,7 @@ impl Reservation {
     pub(crate) fn try_grow(&mut self, bytes: usize, balance_max: u64) -> bool {
         let grow = |balance| Some(balance + bytes as u64).filter(|sum| *sum <= balance_max);
         let balance = &self.ledger.0[self.account as usize];
-        let has_grown = balance.fetch_update(Relaxed, Relaxed, grow).is_ok();
+        let has_grown = balance.try_update(Relaxed, Relaxed, grow).is_ok();
 
         if has_grown {
             self.bytes += bytes;

@@ -89,7 +89,7 @@ impl WriteQueue {
     /// Returns whether the write fits into the slack, and so may proceed without room.
     pub(crate) fn take_slack(&self, weight: usize) -> bool {
         let take = |slack: usize| slack.checked_sub(weight);
-        self.slack.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.slack.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     /// For the core: the replica has `taken` further requests, and has yet to finish `unfinished`.
@@ -103,7 +103,7 @@ impl WriteQueue {
         // Programs written for earlier releases pass requests to the core without admitting them.
         if taken > 0 {
             let subtract = |admitted: usize| Some(admitted.saturating_sub(taken));
-            let _ = self.admitted.fetch_update(SeqCst, SeqCst, subtract);
+            let _ = self.admitted.try_update(SeqCst, SeqCst, subtract);
         }
     }
 
