@@ -17,13 +17,17 @@ WRITES = [wire.set_data("/value", bytes(100_000))] * 40
 CLOSE = (wire.CLOSE_SESSION, b"")
 
 
-def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=2048):
+def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=2048, uploads=0):
     """Returns the server and its stall, once all requests have arrived and the owners of the locks are gone."""
     [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=memory_limit_mib).start()
     owners = [server.client(timeout_ms=timeout_ms) for _ in range(clients)]
     owners[0].create("/value")
     for n, owner in enumerate(owners):
         owner.create(f"/value/lock{n}", ephemeral=True)
+
+    # These never finish, and so fill the buffers.
+    for _ in range(uploads):
+        server.client(timeout_ms=600_000).socket.sendall(wire.frame(wire.set_data("/value", bytes(500_000)))[:-1])
 
     stall = server.stall_disk()
     for owner in owners:
@@ -60,6 +64,15 @@ def test_a_close_takes_effect_without_memory_to_read_ahead(scope):
     stall.stop()
 
     equal(writes_at_release(server), 300 * len(writes))
+
+
+def test_a_reset_ends_the_connection_without_memory_to_read_ahead(scope):
+    writes = [wire.set_data("/value", bytes(10_000))] * 6
+    server, stall = leave_in_a_stall(scope, writes, timeout_ms=600_000, clients=50, memory_limit_mib=64, uploads=40)
+    stall.stop()
+
+    # A connection that went on with its writes would end as "closed by the client".
+    wait("the resets to be noticed", lambda: server.log.read_text().count("Connection reset by peer") > 40)
 
 
 def test_a_reset_without_a_close_ends_the_connection_during_the_stall(scope):
