@@ -105,6 +105,17 @@ const CASES: &[&str] = &[
     "zkSnapshotComparer.sh -i -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b 1 -n 1 < ",
 ];
 
+/// Java 20 and later put a narrow space before AM and PM. Oxkeeper prints the plain one of Java 17,
+/// which scripts expect.
+fn printed(stdout: Vec<u8>, is_java: bool) -> String {
+    let text = String::from_utf8(stdout).unwrap();
+    if is_java {
+        text.replace('\u{202f}', " ")
+    } else {
+        text
+    }
+}
+
 #[test]
 fn the_tools_match_zookeepers() {
     let scratch = Scratch::new("file-tools");
@@ -208,7 +219,7 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
     } = child.wait_with_output().unwrap();
 
     // Parts of a multi are printed raw, including zero bytes.
-    let mut text = steady(&String::from_utf8(stdout).unwrap()).replace('\0', "\\0");
+    let mut text = steady(&printed(stdout, java.is_some())).replace('\0', "\\0");
     let said = String::from_utf8_lossy(&stderr);
     // Oxkeeper warns of corruption that Java does not check for.
     let is_extra = |line: &str| {
@@ -487,9 +498,7 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
 
         // The other two are removed. The log that covers the oldest kept snapshot stays.
         let output = output.unwrap();
-        let said = String::from_utf8(output.stdout)
-            .unwrap()
-            .replace(data.to_str().unwrap(), "DIR");
+        let said = printed(output.stdout, classes.is_some()).replace(data.to_str().unwrap(), "DIR");
         let mut said: Vec<&str> = said.lines().collect();
         said.sort_unstable();
         let line = |name| format!("Removing file: Nov 24, 2026, 1:23:10 AM\tDIR/{name}");
