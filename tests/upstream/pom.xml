@@ -1,5 +1,5 @@
 <!-- ZooKeeper's own tests, and what they need to run: JUnit, and the libraries that some of their classes load. The versions
-     come from the parent pom of the release. Byte Buddy comes with Mockito; `oxkeeper.Weave` uses it. -->
+     come from the parent pom of the release. Mockito and `oxkeeper.Weave` need a Byte Buddy that knows Java 25. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId>
@@ -25,6 +25,8 @@
     <dependency><groupId>junit</groupId><artifactId>junit</artifactId><version>4.13.2</version></dependency>
     <dependency><groupId>org.hamcrest</groupId><artifactId>hamcrest</artifactId><version>2.2</version></dependency>
     <dependency><groupId>org.mockito</groupId><artifactId>mockito-core</artifactId></dependency>
+    <dependency><groupId>net.bytebuddy</groupId><artifactId>byte-buddy</artifactId><version>1.18.17</version></dependency>
+    <dependency><groupId>net.bytebuddy</groupId><artifactId>byte-buddy-agent</artifactId><version>1.18.17</version></dependency>
     <dependency><groupId>commons-io</groupId><artifactId>commons-io</artifactId></dependency>
     <dependency><groupId>org.apache.commons</groupId><artifactId>commons-collections4</artifactId></dependency>
     <dependency><groupId>org.apache.kerby</groupId><artifactId>kerb-simplekdc</artifactId></dependency>

@@ -276,6 +276,8 @@ fn command(dir: &Path, tool: &str, java: Option<&str>) -> Command {
         let class = CLASSES.iter().find(|(name, _)| *name == tool).unwrap().1;
         let mut command = Command::new("java");
         command
+            // Java 25 would warn about Snappy's library.
+            .arg("--enable-native-access=ALL-UNNAMED")
             .args(["-XX:TieredStopAtLevel=1", "-cp", classes])
             .arg(format!("org.apache.zookeeper.server.{class}"));
         return command;
