@@ -2,6 +2,8 @@
 //! port. Neither correct nor misbehaving peers may crash it.
 #![no_main]
 
+#[path = "../../crates/oxkeeper-replica/tests/cluster/membership.rs"]
+mod cluster;
 #[path = "../../crates/oxkeeper-replica/tests/conversation/mod.rs"]
 mod conversation;
 

@@ -3,8 +3,10 @@
 //! rest.
 
 mod leases;
+mod membership;
 
 use bytes::Bytes;
+pub(crate) use membership::ensemble;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::internal::SESSION_LEASES;
@@ -19,7 +21,7 @@ use oxkeeper_replica::{
     ReplicaSettings, Signals, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
-use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
+use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Id, Millis, ServerId, SessionId, Xid, Zxid};
 use oxkeeper_zab::{Durable, Event as ZabEvent, LEASES, LinkId, ZabSettings};
@@ -118,20 +120,6 @@ pub(crate) struct Cluster {
     backlog: VecDeque<Event>,
     /// While `Some`, it collects the disks' completions.
     stalled: Option<Vec<(i64, Queued)>>,
-}
-
-pub(crate) fn ensemble(voters: i64, observers: i64) -> Ensemble {
-    let members = (1..=voters + observers).map(|id| {
-        let role = if id > voters { ":observer" } else { "" };
-        let text = format!(
-            "127.0.0.1:{}:{}{role};127.0.0.1:{}",
-            2000 + id,
-            3000 + id,
-            4000 + id
-        );
-        Member::parse(ServerId(id), &text, MemberRules::default()).expect("a good line")
-    });
-    Ensemble::of_majority(members, Zxid::ZERO)
 }
 
 impl Cluster {
