@@ -107,7 +107,7 @@ class Cluster:
         round_trip: float = 0,
         loss: float = 0,
         memory_limit_mib: int | None = None,
-    ) -> Cluster:
+    ) -> "Cluster":
         """Prepares the servers for `start`.
 
         layout: one letter per voter: `o` for the server under test, `j` for ZooKeeper, `p` for the previous release.

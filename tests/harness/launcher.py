@@ -14,7 +14,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypeVar
 
 from harness.checks import TIMEOUT, wait
 from harness.ports import HOST, free_port
@@ -25,6 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 Argv = Sequence[str | Path]
+AnyServer = TypeVar("AnyServer", bound="Server")
 
 
 def command(server: str) -> list[str]:
@@ -263,14 +264,14 @@ def form_ensemble(
         server.configure(*members)
 
 
-def start_all[AnyServer: Server](servers: Sequence[AnyServer], argv: Argv = ()) -> list[AnyServer]:
+def start_all(servers: Sequence[AnyServer], argv: Argv = ()) -> list[AnyServer]:
     """Starts all before it waits for any, because members serve only with a quorum. `argv` replaces their program."""
     for server in servers:
         server.start([*argv, server.config] if argv else ())
     return [server.ready() for server in servers]
 
 
-def await_leader[AnyServer: Server](servers: Sequence[AnyServer], interval: float = 0.2) -> AnyServer:
+def await_leader(servers: Sequence[AnyServer], interval: float = 0.2) -> AnyServer:
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         for server in servers:

@@ -81,7 +81,7 @@ class Host(Namespace):
         selector = f"( sport = :{port} or dport = :{port} )"
         return len(self.run("ss", "--kill", "--tcp", "--no-header", "state", "established", selector).splitlines())
 
-    def limit_download(self, sources: Sequence[Host], bytes_per_second: int) -> None:
+    def limit_download(self, sources: Sequence["Host"], bytes_per_second: int) -> None:
         """The sources share one link, which buffers 100 ms of traffic and one burst."""
         device = f"dev {self.name}"
         lines = [

@@ -139,7 +139,7 @@ class Client:
         *,
         host: str = HOST,
         source: str | None = None,
-        resume: Client | None = None,
+        resume: "Client | None" = None,
         timeout_ms: int = SESSION_MS,
         tls: ssl.SSLContext | None = None,
     ) -> None:
