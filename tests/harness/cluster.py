@@ -39,7 +39,8 @@ class Member(Server):
         self.configure()
 
     def set_sync_delay(self, seconds: float) -> None:
-        if self.process.poll() is None and "slow_sync" not in Path(f"/proc/{self.process.pid}/maps").read_text():
+        # Ending a delay must also work on a server that is exiting, and has no mappings any more.
+        if seconds and self.process.poll() is None and "slow_sync" not in Path(f"/proc/{self.process.pid}/maps").read_text():
             raise RuntimeError(f"cannot delay the syncs of server {self.myid}; use sync_delay and a dynamically linked binary")
 
         staged = self.sync_delay_file.with_suffix(".new")
