@@ -1,6 +1,7 @@
 """A server whose disk is far behind leaves its peers' input in the socket. No live session expires because of that."""
 
 import concurrent.futures
+import signal
 import time
 
 import pytest
@@ -146,6 +147,26 @@ def test_on_an_observer_of_a_stalled_master(scope, layout, kind):
     # Reads make the master take more from the leader, until it reads no link at all.
     reader = master.client(timeout_ms=600_000)
     check_session_survives(master, observer, leader, beside=lambda: reader.exists("/"))
+
+
+@pytest.mark.parametrize("kind", ["o", "j"])
+def test_a_stalled_master_sends_its_observers_backlog(scope, kind):
+    """The PINGs that renew the observer's sessions come after that backlog."""
+    *followers, leader, observer = start(scope, "ooj", "observerMasterPort=2191", observers=1, observer_kind=kind, own_hosts=True)
+    [master] = [follower for follower in followers if follower.mntr("synced_observers")]
+    client, reader, writer = (server.client(timeout_ms=600_000) for server in (observer, master, leader))
+    writer.create("/value")
+
+    master.set_sync_delay(600)
+    observer.freeze()
+    for _ in range(200):
+        writer.call(wire.set_data("/value", bytes(100_000)))
+    writer.create("/last")
+    wait("the last write to reach the master", lambda: reader.exists("/last"))
+    observer.process.send_signal(signal.SIGCONT)
+
+    wait("the last write to reach the observer", lambda: client.exists("/last"))
+    assert "its backlog is sent from the log" in master.log.read_text()
 
 
 def test_on_a_stalled_observer_behind_a_master_and_zookeeper(scope):

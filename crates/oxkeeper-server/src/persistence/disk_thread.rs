@@ -27,7 +27,7 @@ use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::Ordering::{Release, SeqCst};
+use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -393,10 +393,7 @@ impl DiskThread {
 
     fn note_synced(&self) {
         lock(&self.server.history.positions).note(self.persister.log());
-        self.server
-            .history
-            .synced
-            .store(self.persister.last().0, Release);
+        self.server.history.on_synced(self.persister.last());
     }
 
     /// Truncates the log to the leader's history, and rebuilds the tree from the rest. The

@@ -7,6 +7,7 @@ use crate::shared::needed_files::NeededFiles;
 use crate::shared::options::FileOptions;
 use crate::shared::state::SharedState;
 use crate::util::lock::lock;
+use bytes::Bytes;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64};
 use oxkeeper_machine::sync::{Arc, Mutex, MutexGuard};
@@ -15,6 +16,8 @@ use oxkeeper_storage::Disk;
 use oxkeeper_storage::internal::LogPositions;
 use oxkeeper_storage::snapshot::SnapshotWriter;
 use oxkeeper_tree::Tree;
+use oxkeeper_types::Zxid;
+use std::collections::BTreeMap;
 
 /// What the log and snapshot code needs from the rest of the server.
 #[derive(Clone)]
@@ -38,6 +41,8 @@ pub struct ReceivedSnapshot {
 pub struct DataFiles {
     /// Everything in the log up to this zxid is durable.
     pub synced: AtomicI64,
+    /// The later transactions that a link may have to send. The disk's queue shares their bytes.
+    unsynced: Mutex<BTreeMap<Zxid, Bytes>>,
     /// The generation: how often a truncation or a leader's snapshot has replaced the history. Tree
     /// images from an earlier generation are obsolete and may no longer exist.
     replaced: AtomicU64,
@@ -59,6 +64,27 @@ pub struct DataFiles {
 pub use DataFiles as History;
 
 impl DataFiles {
+    /// From now on, the transaction is either in [`DataFiles::unsynced`] or in the log.
+    pub(crate) fn keep_until_synced(&self, zxid: Zxid, txn: &Bytes) {
+        let mut unsynced = lock(&self.unsynced);
+        if zxid.0 > self.synced.load(SeqCst) {
+            unsynced.entry(zxid).or_insert_with(|| txn.clone());
+        }
+    }
+
+    pub(crate) fn unsynced(&self, zxid: Zxid) -> Option<Bytes> {
+        lock(&self.unsynced).get(&zxid).cloned()
+    }
+
+    pub(crate) fn on_synced(&self, through: Zxid) {
+        self.synced.store(through.0, SeqCst);
+
+        let mut unsynced = lock(&self.unsynced);
+        while let Some(oldest) = unsynced.first_entry().filter(|txn| *txn.key() <= through) {
+            oldest.remove();
+        }
+    }
+
     /// Changes whenever the history is replaced. Compare two values while holding the read lock.
     pub fn generation(&self) -> u64 {
         self.replaced.load(SeqCst)

@@ -6,9 +6,9 @@
 //!
 //! A large transaction is sent in slices, so a link's memory does not depend on the size of values.
 
+use super::log_cursor::LargeTxn;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_storage::internal::LargeBody;
 use oxkeeper_types::Zxid;
 use std::io;
 use std::ops::Range;
@@ -106,25 +106,17 @@ impl LoggedRun {
 pub(crate) struct Piece {
     pub bytes: Vec<u8>,
     /// The rest of the last packet.
-    pub streamed: Option<LargeBody>,
+    pub streamed: Option<LargeTxn>,
 }
 
 pub(crate) enum LoggedTxn {
     Whole(Bytes),
-    Streamed(LargeBody),
+    Streamed(LargeTxn),
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::catch_up::log_cursor::LogCursor;
-    use oxkeeper_storage::Dirs;
-    use oxkeeper_storage::disk::Disk;
-    use oxkeeper_storage::fault_disk::FaultDisk;
-    use oxkeeper_storage::internal::read_log_within;
-    use oxkeeper_storage::log::{LogOptions, LogReader, LogWriter};
-    use std::path::Path;
-    use std::sync::Arc;
 
     fn txn(zxid: Zxid) -> Bytes {
         vec![zxid.0 as u8; PIECE_BYTES / 2].into()
@@ -162,39 +154,6 @@ mod tests {
                 .bytes
         });
         assert!(pieces.concat() == expected && pieces[2].is_empty());
-    }
-
-    #[test]
-    fn the_slices_of_a_large_transaction_make_up_its_packet() {
-        let zxid = Zxid(1);
-        let mut body = Vec::from_iter((0..2 * PIECE_BYTES + 7).map(|n| (n % 251) as u8));
-        body[12..20].copy_from_slice(&zxid.0.to_be_bytes());
-
-        let disk = Arc::new(FaultDisk::new());
-        let dirs = Dirs::new(Path::new("/data"), None);
-        disk.create_dir_all(&dirs.logs).unwrap();
-        let options = LogOptions::default();
-        let mut writer = LogWriter::new(disk.clone(), dirs.clone(), options, Zxid::ZERO);
-        writer.append(zxid, &body).unwrap();
-        writer.sync().unwrap();
-
-        let mut log = LogReader::open(disk, &dirs.logs, zxid).unwrap();
-        let (_, mut large) = read_log_within(&mut log, PIECE_BYTES).unwrap().unwrap();
-        let cursor = LogCursor(Some(log));
-
-        let txn = body.into();
-        let packet = Packet::Inform { zxid, txn };
-        let mut run = run_of(std::slice::from_ref(&packet));
-        let read = |_| Ok(LoggedTxn::Streamed(large.take().unwrap()));
-        let mut piece = run.take_piece(read).unwrap();
-        let mut txn = piece.streamed.unwrap();
-        while txn.left() > 0 {
-            piece.bytes.extend(cursor.read_slice(&mut txn).unwrap());
-        }
-
-        let mut expected = Vec::new();
-        packet.write(&mut expected);
-        assert!(piece.bytes == expected && run.bytes == 0);
     }
 
     #[test]

@@ -7,12 +7,13 @@
 use super::link_queue::{COALESCED_BYTES_MAX, Item, Phase, Queue};
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
+use crate::shared::history::DataFiles;
 use crate::shared::memory::{Account, MemoryState, Reservation, WINDOW_BYTES_MAX};
 use crate::shared::write_pause::SharedPause;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
-use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
+use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::internal::{
     FLOW_CONTROL, LAG_NOTICES, LagNotice, Permit, WRITE_PERMITS, WritePause,
@@ -71,6 +72,7 @@ impl PeerLink {
         address: SocketAddr,
         side: Side,
         memory: &MemoryState,
+        files: Arc<DataFiles>,
     ) -> PeerLink {
         let account = match side {
             Side::Leader => Account::LearnerQueues,
@@ -88,7 +90,7 @@ impl PeerLink {
             permit_request: AtomicUsize::new(0),
             awaits_write: AtomicBool::new(false),
             is_observer: AtomicBool::new(false),
-            queue: Mutex::new(Queue::new(memory.ledger.open(account))),
+            queue: Mutex::new(Queue::new(memory.ledger.open(account), files)),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
                 Side::Leader => -1,
@@ -532,7 +534,14 @@ mod tests {
                 .unwrap();
         }
         (
-            PeerLink::new(LinkId(1), socket.into(), address, side, memory),
+            PeerLink::new(
+                LinkId(1),
+                socket.into(),
+                address,
+                side,
+                memory,
+                Arc::default(),
+            ),
             peer,
         )
     }
@@ -684,23 +693,19 @@ mod tests {
     }
 
     #[test]
-    fn a_large_proposal_reaches_an_idle_follower_without_the_leaders_disk() {
+    fn a_large_proposal_is_not_copied_into_the_queue() {
         let memory = limited_to_64_mib();
         let txn = bytes::Bytes::from(vec![0; memory.queued_txn_max() + 1]);
-        let proposal = |zxid| Packet::Proposal {
-            zxid: Zxid(zxid),
-            txn: txn.clone(),
-        };
+        let zxid = Zxid(1);
 
         let (link, _peer) = link(Side::Leader, &memory);
         link.put(&Packet::UpToDate { zxid: Zxid::NONE });
         link.flush();
 
-        let logged = [1, 2].map(|zxid| {
-            link.sender(None, Some(&memory))(&proposal(zxid));
-            lock(&link.queue).logged
-        });
-        assert!(logged[0] == 0 && logged[1] > txn.len());
+        link.sender(None, Some(&memory))(&Packet::Proposal { zxid, txn });
+        let queue = lock(&link.queue);
+        assert!(queue.logged > memory.queued_txn_max());
+        assert!(queue.files.unsynced(zxid).is_some());
     }
 
     #[test]

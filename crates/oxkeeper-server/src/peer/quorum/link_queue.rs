@@ -12,8 +12,10 @@ use super::held_requests::HeldRequests;
 use crate::observability::metrics::send_queue::SendQueueMetrics;
 use crate::peer::catch_up::lag::Lag;
 use crate::peer::catch_up::logged_run::{LoggedRun, PIECE_BYTES};
+use crate::shared::history::DataFiles;
 use crate::shared::memory::{MemoryState, QueueLimits, Reservation};
 use oxkeeper_machine::internal::SendWindow;
+use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::internal::{Permit, SESSION_LEASES, WritePause};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_tree::ImageId;
@@ -66,6 +68,7 @@ pub(super) struct Queue {
     pub waiting: usize,
     /// The part of `waiting` that has yet to be read from the log.
     pub logged: usize,
+    pub files: Arc<DataFiles>,
     /// For [`Queue::memory_bytes`].
     memory: Reservation,
     /// For a DIFF that has been read from the log, until it is queued here.
@@ -93,7 +96,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(memory: Reservation) -> Queue {
+    pub(super) fn new(memory: Reservation, files: Arc<DataFiles>) -> Queue {
         Queue {
             fresh: Batch::default(),
             items: VecDeque::new(),
@@ -101,6 +104,7 @@ impl Queue {
             window: SendWindow::default(),
             waiting: 0,
             logged: 0,
+            files,
             memory,
             diff_memory: None,
             limits: None,
@@ -231,7 +235,7 @@ impl Queue {
     }
 
     /// Whether further transactions must stay in the log. A follower that the quorum may be waiting
-    /// for is the last to be sent there, because reading the log waits for the local disk.
+    /// for is the last to be sent there, because that path is slower.
     #[inline]
     fn is_out_of_memory(&self) -> bool {
         let is_synced = !matches!(self.phase, Phase::Syncing { .. });
@@ -253,21 +257,14 @@ impl Queue {
         is_shared_room_full || is_lagging && own + self.fresh.len() > limits.of_lagging
     }
 
-    /// Whether there is no memory for a copy of this transaction in every learner's queue. A
-    /// follower without a large backlog gets one anyway, or the quorum would wait for the local disk.
+    /// Whether there is no memory for a copy of this transaction in every learner's queue.
     #[inline]
     fn is_too_large(&self, packet: &Packet, memory: Option<&MemoryState>) -> bool {
         let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
             return false;
         };
 
-        let is_ready_to_vote = || {
-            matches!(packet, Packet::Proposal { .. })
-                && self.end() - self.lag.sent < PIECE_BYTES as u64
-        };
-
         txn.len() > PIECE_BYTES
-            && !is_ready_to_vote()
             && !matches!(self.phase, Phase::Syncing { .. })
             && memory.is_some_and(|memory| txn.len() > memory.queued_txn_max())
     }
@@ -303,6 +300,10 @@ impl Queue {
         let Some(bytes) = bytes else {
             return self.fresh.push(packet);
         };
+        if let Packet::Proposal { zxid, txn } | Packet::Inform { zxid, txn } = packet {
+            self.files.keep_until_synced(*zxid, txn);
+        }
+
         self.waiting += bytes;
         self.logged += bytes;
         self.metrics.deferred(bytes);

@@ -43,7 +43,8 @@ pub fn start(
     side: Side,
     announce: impl FnOnce(),
 ) -> io::Result<()> {
-    let mut link = PeerLink::new(id, socket, address, side, &shared.core.memory);
+    let files = shared.server.history.clone();
+    let mut link = PeerLink::new(id, socket, address, side, &shared.core.memory, files);
     link.stats.tracker = shared
         .tracked_messages
         .get()
@@ -91,7 +92,8 @@ pub fn start(
 /// Sends queued items until the link ends. Every snapshot is reported as `ImageSent`, even a failed
 /// or unsent one, so that the core releases its image.
 fn write_all(shared: &PeerShared, link: &PeerLink) {
-    let mut log = LogCursor::default();
+    let server = &shared.server;
+    let mut log = LogCursor::new(&server.history, &server.disk, &server.files.dirs.logs);
     let mut has_used_log = false;
 
     while let Some(item) = link.next_item() {
@@ -162,7 +164,7 @@ fn write_run(
     log: &mut LogCursor,
 ) -> io::Result<()> {
     loop {
-        let mut piece = run.take_piece(|zxid| log.read(shared, link, zxid))?;
+        let mut piece = run.take_piece(|zxid| log.read(zxid))?;
 
         // The piece ends inside the packet of a large transaction.
         if let Some(mut txn) = piece.streamed.take() {
@@ -174,8 +176,7 @@ fn write_run(
         }
 
         if !link.loaded(piece.bytes.len()) {
-            // An open file would keep a purged log on the disk.
-            *log = LogCursor::default();
+            log.close();
         }
         if piece.bytes.is_empty() {
             return Ok(());
