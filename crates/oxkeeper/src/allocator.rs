@@ -1,8 +1,8 @@
 //! The memory allocator, and how long it keeps freed memory.
 
-use mimalloc::MiMalloc;
+use mimalloc::{MiMalloc, sys};
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{c_int, c_long};
+use std::ffi::c_long;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -21,20 +21,11 @@ static IS_MEMORY_SHORT: AtomicBool = AtomicBool::new(false);
 /// The current memory limit, in bytes.
 pub(crate) static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// `mi_option_purge_delay` in `mimalloc.h`, for which the `mimalloc` crate has no binding.
-const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: c_long = 1000;
 
-/// `mi_option_arena_purge_mult`, by which the delay is multiplied for whole free pages.
-const ARENA_PURGE_MULT: c_int = 24;
-
-/// `mi_option_page_max_reclaim`
-const PAGE_MAX_RECLAIM: c_int = 41;
-
-unsafe extern "C" {
-    fn mi_option_set_default(option: c_int, value: c_long);
-    fn mi_collect(force: bool);
-}
+/// The value of `mi_option_allow_thp` that leaves huge pages to the process. With 0, mimalloc turns
+/// them off, which the server takes for the operator's choice. With 2, it purges only whole ones.
+const IGNORE_HUGE_PAGES: c_long = 1;
 
 struct Allocator;
 
@@ -118,8 +109,7 @@ fn reclaimed_pages_max(limit_bytes: u64) -> c_long {
     (limit_bytes >> 29).min(16) as c_long
 }
 
-/// mimalloc's options cannot change while threads run. Near a lowered limit, the server calls
-/// [`purge`] instead.
+/// Leaves mimalloc's options as they are. Near a lowered limit, the server calls [`purge`] instead.
 pub(crate) fn set_limit(limit_bytes: u64) {
     LIMIT.store(limit_bytes, Relaxed);
 }
@@ -127,26 +117,26 @@ pub(crate) fn set_limit(limit_bytes: u64) {
 /// Returns the free pages to the system, except those that other threads own. An idle allocator
 /// never does so by itself. The server calls this whenever unused memory has grown.
 pub(crate) fn purge() {
-    // SAFETY: the signature is that of `mimalloc.h`, and any thread may make the call.
-    unsafe { mi_collect(true) }
+    // SAFETY: any thread may make the call.
+    unsafe { sys::mi_collect(true) }
 
     let resident = oxkeeper_server::internal::anonymous_bytes().unwrap_or(0);
     IS_MEMORY_SHORT.store(resident > LIMIT.load(Relaxed) / 2, Relaxed);
 }
 
-/// `MIMALLOC_PURGE_DELAY` and `MIMALLOC_PAGE_MAX_RECLAIM` in the environment take precedence.
-///
-/// # Safety
-/// No other thread may run, because mimalloc's options are not atomic.
-pub(crate) unsafe fn stay_within(limit_bytes: u64) {
+/// mimalloc's variables in the environment, such as `MIMALLOC_PURGE_DELAY`, take precedence.
+pub(crate) fn stay_within(limit_bytes: u64) {
     set_limit(limit_bytes);
 
-    // SAFETY: the signature is that of `mimalloc.h`. The call stores one word, and checks the
-    // option's number.
-    unsafe {
-        mi_option_set_default(PURGE_DELAY, purge_delay_ms(limit_bytes));
-        mi_option_set_default(ARENA_PURGE_MULT, 1);
-        mi_option_set_default(PAGE_MAX_RECLAIM, reclaimed_pages_max(limit_bytes));
+    let reclaimed_pages = reclaimed_pages_max(limit_bytes);
+    for (option, value) in [
+        (sys::mi_option_purge_delay, purge_delay_ms(limit_bytes)),
+        (sys::mi_option_arena_purge_mult, 1),
+        (sys::mi_option_page_max_reclaim, reclaimed_pages),
+        (sys::mi_option_allow_thp, IGNORE_HUGE_PAGES),
+    ] {
+        // SAFETY: the call stores one word, atomically.
+        unsafe { sys::mi_option_set_default(option, value) };
     }
 }
 
@@ -154,30 +144,20 @@ pub(crate) unsafe fn stay_within(limit_bytes: u64) {
 mod tests {
     use super::*;
 
-    unsafe extern "C" {
-        fn mi_option_get(option: c_int) -> c_long;
-        fn mi_usable_size(block: *const u8) -> usize;
-    }
-
+    /// mimalloc's feature `no_thp` would act before `main`.
     #[test]
-    fn the_options_have_not_been_renumbered() {
-        // SAFETY: the signature is that of `mimalloc.h`, and the call checks the option's number.
-        let defaults = [
-            PURGE_DELAY,
-            ARENA_PURGE_MULT,
-            PAGE_MAX_RECLAIM,
-            PAGE_MAX_RECLAIM + 1,
-        ]
-        .map(|option| unsafe { mi_option_get(option) });
-        assert_eq!(defaults, [DEFAULT_DELAY_MS, 4, -1, 32]);
+    fn mimalloc_has_not_turned_huge_pages_off() {
+        // SAFETY: the call only returns a number.
+        assert_ne!(unsafe { sys::mi_option_get(sys::mi_option_allow_thp) }, 0);
     }
 
     /// This needs `MIMALLOC_DEFINES` from `.cargo/config.toml`.
     #[test]
     fn a_large_block_has_the_size_that_the_budget_counts() {
         let block = vec![0_u8; 81 << 10];
-        // SAFETY: the signature is that of `mimalloc.h`, and the block comes from mimalloc.
-        assert_eq!(unsafe { mi_usable_size(block.as_ptr()) }, 96 << 10);
+        // SAFETY: the block comes from mimalloc.
+        let size = unsafe { sys::mi_usable_size(block.as_ptr().cast()) };
+        assert_eq!(size, 96 << 10);
     }
 
     #[cfg(target_os = "linux")]

@@ -175,8 +175,7 @@ fn main() -> ExitCode {
     | Command::Resolve(_)
     | Command::Rejoin { .. } = arguments.command
     {
-        // SAFETY: no thread has been started.
-        unsafe { allocator::stay_within(Headroom::find().bytes().unwrap_or(u64::MAX)) };
+        allocator::stay_within(Headroom::find().bytes().unwrap_or(u64::MAX));
         oom::prefer_as_victim();
     }
 

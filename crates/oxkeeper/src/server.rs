@@ -80,9 +80,10 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     save_address_space();
     let memory_limit =
         MemoryLimit::from_configuration(&config).map_or(u64::MAX, |limit| limit.bytes);
+    crate::allocator::stay_within(memory_limit);
+
     // SAFETY: the process has one thread until logging starts.
     let zone = unsafe {
-        crate::allocator::stay_within(memory_limit);
         oxkeeper_sasl::export_krb5_config(&config.properties);
         time_zone::export(config.platform.time_zone.as_deref())
     };
