@@ -693,19 +693,24 @@ mod tests {
     }
 
     #[test]
-    fn a_large_proposal_is_not_copied_into_the_queue() {
+    fn a_large_proposal_reaches_an_idle_follower_without_the_leaders_disk() {
         let memory = limited_to_64_mib();
         let txn = bytes::Bytes::from(vec![0; memory.queued_txn_max() + 1]);
-        let zxid = Zxid(1);
+        let proposal = |zxid| Packet::Proposal {
+            zxid: Zxid(zxid),
+            txn: txn.clone(),
+        };
 
         let (link, _peer) = link(Side::Leader, &memory);
         link.put(&Packet::UpToDate { zxid: Zxid::NONE });
         link.flush();
 
-        link.sender(None, Some(&memory))(&Packet::Proposal { zxid, txn });
-        let queue = lock(&link.queue);
-        assert!(queue.logged > memory.queued_txn_max());
-        assert!(queue.files.unsynced(zxid).is_some());
+        let logged = [1, 2].map(|zxid| {
+            link.sender(None, Some(&memory))(&proposal(zxid));
+            lock(&link.queue).logged
+        });
+        assert!(logged[0] == 0 && logged[1] > txn.len());
+        assert!(lock(&link.queue).files.unsynced(Zxid(2)).is_some());
     }
 
     #[test]

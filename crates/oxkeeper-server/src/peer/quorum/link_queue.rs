@@ -235,7 +235,7 @@ impl Queue {
     }
 
     /// Whether further transactions must stay in the log. A follower that the quorum may be waiting
-    /// for is the last to be sent there, because that path is slower.
+    /// for is the last to be sent there, because reading the log depends on the local disk.
     #[inline]
     fn is_out_of_memory(&self) -> bool {
         let is_synced = !matches!(self.phase, Phase::Syncing { .. });
@@ -257,14 +257,22 @@ impl Queue {
         is_shared_room_full || is_lagging && own + self.fresh.len() > limits.of_lagging
     }
 
-    /// Whether there is no memory for a copy of this transaction in every learner's queue.
+    /// Whether there is no memory for a copy of this transaction in every learner's queue. A
+    /// follower without a large backlog gets one anyway, or the quorum would depend on the local
+    /// disk's reads once the transaction is synced.
     #[inline]
     fn is_too_large(&self, packet: &Packet, memory: Option<&MemoryState>) -> bool {
         let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
             return false;
         };
 
+        let is_ready_to_vote = || {
+            matches!(packet, Packet::Proposal { .. })
+                && self.end() - self.lag.sent < PIECE_BYTES as u64
+        };
+
         txn.len() > PIECE_BYTES
+            && !is_ready_to_vote()
             && !matches!(self.phase, Phase::Syncing { .. })
             && memory.is_some_and(|memory| txn.len() > memory.queued_txn_max())
     }
