@@ -23,10 +23,6 @@ pub(crate) static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
 const DEFAULT_DELAY_MS: c_long = 1000;
 
-/// The value of `mi_option_allow_thp` that leaves huge pages to the process. With 0, mimalloc turns
-/// them off, which the server takes for the operator's choice. With 2, it purges only whole ones.
-const IGNORE_HUGE_PAGES: c_long = 1;
-
 struct Allocator;
 
 #[inline]
@@ -129,22 +125,26 @@ pub(crate) fn stay_within(limit_bytes: u64) {
     set_limit(limit_bytes);
 
     let reclaimed_pages = reclaimed_pages_max(limit_bytes);
-    for (option, value) in [
-        (sys::mi_option_purge_delay, purge_delay_ms(limit_bytes)),
-        (sys::mi_option_arena_purge_mult, 1),
-        (sys::mi_option_page_max_reclaim, reclaimed_pages),
-        (sys::mi_option_allow_thp, IGNORE_HUGE_PAGES),
-    ] {
-        // SAFETY: the call stores one word, atomically.
-        unsafe { sys::mi_option_set_default(option, value) };
-    }
+    set_default(sys::mi_option_purge_delay, purge_delay_ms(limit_bytes));
+    set_default(sys::mi_option_arena_purge_mult, 1);
+    set_default(sys::mi_option_page_max_reclaim, reclaimed_pages);
+}
+
+/// By default, mimalloc returns memory to the system only in whole huge pages.
+pub(crate) fn purge_small_ranges() {
+    set_default(sys::mi_option_allow_thp, 1);
+}
+
+fn set_default(option: sys::mi_option_t, value: c_long) {
+    // SAFETY: the call stores one word atomically, and checks the option's number.
+    unsafe { sys::mi_option_set_default(option, value) };
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// mimalloc's feature `no_thp` would act before `main`.
+    /// Its feature `no_thp` does so before `main`, which the server takes for the operator's choice.
     #[test]
     fn mimalloc_has_not_turned_huge_pages_off() {
         // SAFETY: the call only returns a number.

@@ -151,6 +151,8 @@ fn suggest_shell(mut error: clap::Error) -> clap::Error {
 }
 
 fn main() -> ExitCode {
+    allocator::purge_small_ranges();
+
     oxkeeper_server::util::panics::end_the_process();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     static_resolver::use_builtin_sources();
@@ -167,7 +169,7 @@ fn main() -> ExitCode {
         .try_get_matches()
         .unwrap_or_else(|error| suggest_shell(error).exit());
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    // `check` and `trial` do this themselves.
+    // `check` and `trial` call `prefer_as_victim` themselves.
     if let Command::Backup(_)
     | Command::Restore(_)
     | Command::Changes(_)
