@@ -385,8 +385,8 @@ impl World {
     }
 
     pub(crate) fn on_foreign_event(&mut self, h: usize, life: u64, event: PortEvent) {
-        if let PortEvent::CheckClosed { faulty_peer, life } = event {
-            return self.check_faulty_link(h, faulty_peer, life);
+        if let PortEvent::CheckClosed(check) = event {
+            return self.check_faulty_link(h, check);
         }
 
         if self
@@ -415,7 +415,7 @@ impl World {
                     self.on_elections_dialled(h, peer);
                 }
             }
-            PortEvent::CheckClosed { .. } => unreachable!("handled above"),
+            PortEvent::CheckClosed(_) => unreachable!("handled above"),
         }
     }
 

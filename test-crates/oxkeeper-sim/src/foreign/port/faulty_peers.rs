@@ -1,7 +1,7 @@
 //! Connects faulty peers to Oxkeeper servers. Both ends of such a link are on the server's own
 //! node.
 
-use super::state::{FaultyLink, ForeignPeers, PortEvent};
+use super::state::{CloseCheck, FaultyLink, ForeignPeers, PortEvent};
 use crate::fault::kinds::ProtocolFault;
 use crate::foreign::Release;
 use crate::foreign::faulty_peer::{FaultyPeer, WireOutput, forged_vote};
@@ -192,23 +192,23 @@ impl World {
         }
 
         if expects_close {
-            let life = self.hosts[h].life;
-            self.at(
-                self.now + CLOSE_WITHIN_US,
-                Event::Foreign(
-                    h,
-                    0,
-                    PortEvent::CheckClosed {
-                        faulty_peer: name,
-                        life,
-                    },
-                ),
-            );
+            let host = &self.hosts[h];
+            let check = CloseCheck {
+                faulty_peer: name,
+                life: host.life,
+                due_on_server_us: host.clock.monotonic_us(self.now) + CLOSE_WITHIN_US,
+            };
+            self.check_closed_at(self.now + CLOSE_WITHIN_US, h, check);
         }
     }
 
+    fn check_closed_at(&mut self, at: u64, h: usize, check: CloseCheck) {
+        self.at(at, Event::Foreign(h, 0, PortEvent::CheckClosed(check)));
+    }
+
     /// The link must be closed by now, unless the server was paused, unreachable or not leading.
-    pub(super) fn check_faulty_link(&mut self, h: usize, name: u64, life: u64) {
+    pub(super) fn check_faulty_link(&mut self, h: usize, check: CloseCheck) {
+        let name = check.faulty_peer;
         let Some(FaultyLink { of, key, side, .. }) = self.foreign_peers.faulty_peers.get(&name)
         else {
             return;
@@ -225,31 +225,29 @@ impl World {
         let Some(running) = host
             .running
             .as_ref()
-            .filter(|_| host.life == life && !host.paused)
+            .filter(|_| host.life == check.life && !host.paused)
         else {
             return;
         };
 
         // After a pause, the time counts from the resumption.
         if host.resumed_at + CLOSE_WITHIN_US > self.now {
-            return self.at(
-                host.resumed_at + CLOSE_WITHIN_US,
-                Event::Foreign(
-                    h,
-                    0,
-                    PortEvent::CheckClosed {
-                        faulty_peer: name,
-                        life,
-                    },
-                ),
-            );
+            return self.check_closed_at(host.resumed_at + CLOSE_WITHIN_US, h, check);
+        }
+        if !is_open || running.mode != Mode::Leader {
+            return;
         }
 
-        if is_open && running.mode == Mode::Leader {
-            self.check.fail(
-                "LiarBelieved",
-                format!("server {} keeps the link of a faulty peer", h + 1),
-            );
+        // A leader stops reading while its disk is behind, and can be held only to time that it can
+        // measure. A slow clock's rate may be restored at any moment.
+        if host.clock.monotonic_us(self.now) < check.due_on_server_us {
+            let due = host.clock.when_us(check.due_on_server_us);
+            return self.check_closed_at(due.min(self.now + CLOSE_WITHIN_US), h, check);
         }
+
+        self.check.fail(
+            "LiarBelieved",
+            format!("server {} keeps the link of a faulty peer", h + 1),
+        );
     }
 }

@@ -20,10 +20,15 @@ pub enum PortEvent {
         peer: ServerId,
     },
     /// Checks that the server has closed a faulty peer's link.
-    CheckClosed {
-        faulty_peer: u64,
-        life: u64,
-    },
+    CheckClosed(CloseCheck),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CloseCheck {
+    pub faulty_peer: u64,
+    pub life: u64,
+    /// On the server's monotonic clock.
+    pub due_on_server_us: u64,
 }
 
 /// A host that runs ZooKeeper.
