@@ -1,13 +1,14 @@
 //! Reads a lagging learner's transactions from the log, or from memory until they are synced.
 //!
 //! It never waits for a sync, because the link's PINGs would wait too, and sessions would expire.
+//! A stalled read of the log still holds them up.
 
-use super::logged_run::{LoggedTxn, PACKET_END, PIECE_BYTES};
+use super::logged_run::{LargeTxn, LoggedTxn, PACKET_END, PIECE_BYTES};
 use crate::shared::history::DataFiles;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_storage::Disk;
-use oxkeeper_storage::internal::{LargeBody, read_log_within};
+use oxkeeper_storage::internal::read_log_within;
 use oxkeeper_storage::log::LogReader;
 use oxkeeper_types::Zxid;
 use std::io;
@@ -19,32 +20,6 @@ pub(crate) struct LogCursor<'a> {
     disk: &'a Arc<dyn Disk>,
     dir: &'a Path,
     log: Option<LogReader>,
-}
-
-/// A transaction that is sent in slices. It holds no copy, which a slow link would keep for long.
-pub(crate) struct LargeTxn {
-    zxid: Zxid,
-    length: usize,
-    /// Where the next slice starts.
-    offset: usize,
-    /// `None` while the slices come from memory.
-    logged: Option<LargeBody>,
-}
-
-impl LargeTxn {
-    fn new(zxid: Zxid, length: usize, logged: Option<LargeBody>) -> LargeTxn {
-        LargeTxn {
-            zxid,
-            length,
-            offset: 0,
-            logged,
-        }
-    }
-
-    /// The number of bytes that have not been read.
-    pub(crate) fn left(&self) -> usize {
-        self.length - self.offset
-    }
 }
 
 impl<'a> LogCursor<'a> {
@@ -209,6 +184,10 @@ mod tests {
                 }
             }
             assert!(sent == expected, "synced after {reads_before_sync} reads");
+
+            // This fails if the run has counted other bytes than were sent.
+            let end = run.take_piece(|zxid| cursor.read(zxid)).unwrap();
+            assert!(end.bytes.is_empty());
         }
     }
 

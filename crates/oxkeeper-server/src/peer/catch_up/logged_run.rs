@@ -6,9 +6,9 @@
 //!
 //! A large transaction is sent in slices, so a link's memory does not depend on the size of values.
 
-use super::log_cursor::LargeTxn;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::Packet;
+use oxkeeper_storage::internal::LargeBody;
 use oxkeeper_types::Zxid;
 use std::io;
 use std::ops::Range;
@@ -112,6 +112,32 @@ pub(crate) struct Piece {
 pub(crate) enum LoggedTxn {
     Whole(Bytes),
     Streamed(LargeTxn),
+}
+
+/// A transaction that is sent in slices. It holds no copy, which a slow link would keep for long.
+pub(crate) struct LargeTxn {
+    pub(super) zxid: Zxid,
+    pub(super) length: usize,
+    /// Where the next slice starts.
+    pub(super) offset: usize,
+    /// `None` while the slices come from memory.
+    pub(super) logged: Option<LargeBody>,
+}
+
+impl LargeTxn {
+    pub(super) fn new(zxid: Zxid, length: usize, logged: Option<LargeBody>) -> LargeTxn {
+        LargeTxn {
+            zxid,
+            length,
+            offset: 0,
+            logged,
+        }
+    }
+
+    /// The number of bytes that have not been read.
+    pub(crate) fn left(&self) -> usize {
+        self.length - self.offset
+    }
 }
 
 #[cfg(test)]
