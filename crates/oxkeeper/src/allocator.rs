@@ -21,6 +21,7 @@ static IS_MEMORY_SHORT: AtomicBool = AtomicBool::new(false);
 /// The current memory limit, in bytes.
 pub(crate) static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
+/// mimalloc's own purge delay.
 const DEFAULT_DELAY_MS: c_long = 1000;
 
 struct Allocator;
@@ -144,7 +145,21 @@ fn set_default(option: sys::mi_option_t, value: c_long) {
 mod tests {
     use super::*;
 
-    /// Its feature `no_thp` does so before `main`, which the server takes for the operator's choice.
+    #[test]
+    fn mimallocs_defaults_are_those_that_the_settings_assume() {
+        let options = [
+            sys::mi_option_purge_delay,
+            sys::mi_option_arena_purge_mult,
+            sys::mi_option_page_max_reclaim,
+            sys::mi_option_page_cross_thread_max_reclaim,
+        ];
+        // SAFETY: the call only returns a number.
+        let defaults = options.map(|option| unsafe { sys::mi_option_get(option) });
+        assert_eq!(defaults, [DEFAULT_DELAY_MS, 4, -1, 32]);
+    }
+
+    /// With the feature `no_thp`, mimalloc turns them off before `main`. The server would take that
+    /// for the operator's choice.
     #[test]
     fn mimalloc_has_not_turned_huge_pages_off() {
         // SAFETY: the call only returns a number.
