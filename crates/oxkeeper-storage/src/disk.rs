@@ -111,6 +111,13 @@ pub trait DiskFile: Send + Sync {
         self.sync_data()
     }
 
+    /// Writes all of `bytes` to the device, so the call takes as long as the device needs for that
+    /// many. They are durable only after [`DiskFile::sync_data`]. Not API.
+    #[doc(hidden)]
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_durable_at(offset, bytes)
+    }
+
     /// Makes the content durable, with the metadata needed to read it (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
 

@@ -738,6 +738,10 @@ impl DiskFile for FaultFile {
         self.sync_data()
     }
 
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(offset, bytes)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.check_running()?;

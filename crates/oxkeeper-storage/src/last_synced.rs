@@ -328,6 +328,9 @@ impl LogWriter {
             return Ok(None);
         }
 
+        if !self.is_evidence {
+            self.recorded = synced.last;
+        }
         Ok(Some((LAST_SYNCED, synced.text().into_bytes())))
     }
 
@@ -357,6 +360,7 @@ impl LogWriter {
             self.has_deferred_update = true;
             return Ok(());
         }
+        self.recorded = last;
         synced.write(&*self.disk, &self.dirs)
     }
 

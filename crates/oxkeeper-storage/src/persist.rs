@@ -131,6 +131,38 @@ impl Persister {
         })
     }
 
+    /// Whether [`Persister::persist_pieces`] may be used. `deferred` is the last zxid in the last
+    /// deferred update of `.lastSynced` that the caller has written. Not API.
+    #[doc(hidden)]
+    pub fn may_persist_pieces(&self, deferred: Zxid) -> bool {
+        self.keeps_log && self.log.may_write_pieces(deferred)
+    }
+
+    /// Logs any number of appends with one sync. It takes each piece once the previous one is on
+    /// the device, so the caller can end the batch when that has taken long enough. There must be
+    /// at least one. Not API.
+    #[doc(hidden)]
+    pub fn persist_pieces<'a>(
+        &mut self,
+        pieces: impl Iterator<Item = &'a [Persist]>,
+    ) -> StorageResult<Vec<Persisted>> {
+        self.guarded(|log| {
+            for piece in pieces {
+                for request in piece {
+                    let Persist::Append { zxid, txn } = request else {
+                        unreachable!("{request:?} among appends")
+                    };
+                    log.encode(*zxid, txn)?;
+                }
+                log.write_piece()?;
+            }
+
+            log.sync_pieces()?;
+            let through = log.last();
+            Ok(vec![Persisted::Log { through }])
+        })
+    }
+
     /// Executes [`Persist::CurrentEpoch`], and stores `history` just before it with the same syncs.
     /// Not API.
     #[doc(hidden)]

@@ -34,9 +34,9 @@ impl Disk for RealDisk {
         let file = create(path)?;
         // Without direct I/O (other systems, some file systems), the same bytes go through write
         // and sync.
-        let direct = open_direct(path).ok();
         Ok(Box::new(RealFile {
-            direct,
+            direct: open_direct(path, true).ok(),
+            direct_unsynced: open_direct(path, false).ok(),
             ..RealFile::new(file)
         }))
     }
@@ -267,9 +267,11 @@ struct RealFile {
     /// The same file, opened with `O_DIRECT | O_DSYNC`: a write bypasses the page cache and returns
     /// once it is durable.
     direct: Option<File>,
+    /// The same without `O_DSYNC`.
+    direct_unsynced: Option<File>,
     /// The file system accepted those flags, but then rejected a write.
     direct_refused: AtomicBool,
-    /// `file` has unsynced writes, which a direct write would not make durable.
+    /// There are unsynced writes, which a direct write would not make durable.
     unsynced: AtomicBool,
     is_read_only: bool,
 }
@@ -283,18 +285,33 @@ impl RealFile {
         RealFile {
             file,
             direct: None,
+            direct_unsynced: None,
             direct_refused: AtomicBool::new(false),
             unsynced: AtomicBool::new(false),
             is_read_only: false,
         }
     }
 
-    /// The direct handle, if this write can use it.
-    fn direct_for(&self, offset: u64, bytes: &[u8]) -> Option<&File> {
-        let needs_page_cache = self.direct_refused.load(Relaxed) || self.unsynced.load(Relaxed);
-        self.direct
-            .as_ref()
-            .filter(|_| is_whole_blocks(offset, bytes) && !needs_page_cache)
+    /// Writes through one of the direct handles. `None` if the write needs the page cache.
+    fn write_direct(
+        &self,
+        direct: Option<&File>,
+        offset: u64,
+        bytes: &[u8],
+    ) -> Option<io::Result<()>> {
+        if !is_whole_blocks(offset, bytes) || self.direct_refused.load(Relaxed) {
+            return None;
+        }
+
+        match direct?.write_all_at(bytes, offset) {
+            // The device has larger blocks, or direct I/O is unsupported after all: use the page
+            // cache from now on.
+            Err(error) if is_unsupported(&error) => {
+                self.direct_refused.store(true, Relaxed);
+                None
+            }
+            result => Some(result),
+        }
     }
 }
 
@@ -318,17 +335,19 @@ impl DiskFile for RealFile {
     }
 
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        if let Some(direct) = self.direct_for(offset, bytes) {
-            match direct.write_all_at(bytes, offset) {
-                // The device has larger blocks, or direct I/O is unsupported after all: use the
-                // page cache from now on.
-                Err(error) if is_unsupported(&error) => self.direct_refused.store(true, Relaxed),
-                other => return other,
-            }
+        let direct = (self.direct.as_ref()).filter(|_| !self.unsynced.load(Relaxed));
+        if let Some(result) = self.write_direct(direct, offset, bytes) {
+            return result;
         }
 
         self.write_at(offset, bytes)?;
         self.sync_data()
+    }
+
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.unsynced.store(true, Relaxed);
+        self.write_direct(self.direct_unsynced.as_ref(), offset, bytes)
+            .unwrap_or_else(|| self.write_durable_at(offset, bytes))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -379,16 +398,17 @@ impl DiskFile for RealFile {
 /// The flags come from libc, because rustix's raw backend defines `OFlags::DSYNC` as `O_SYNC`. That
 /// also syncs the modification time, at the cost of a journal commit per write.
 #[cfg(target_os = "linux")]
-fn open_direct(path: &Path) -> io::Result<File> {
+fn open_direct(path: &Path, is_durable: bool) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
+    let sync = if is_durable { libc::O_DSYNC } else { 0 };
     OpenOptions::new()
         .write(true)
-        .custom_flags(libc::O_DIRECT | libc::O_DSYNC)
+        .custom_flags(libc::O_DIRECT | sync)
         .open(path)
 }
 
 #[cfg(not(target_os = "linux"))]
-fn open_direct(_: &Path) -> io::Result<File> {
+fn open_direct(_: &Path, _: bool) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -522,7 +542,7 @@ mod tests {
         let executable = std::env::current_exe().unwrap();
         let log = tempfile::NamedTempFile::new_in(executable.parent().unwrap()).unwrap();
 
-        let direct = open_direct(log.path()).unwrap();
+        let direct = open_direct(log.path(), true).unwrap();
         let flags = rustix::fs::fcntl_getfl(&direct).unwrap().bits() as i32;
 
         // `O_SYNC` is `O_DSYNC` and one more bit.

@@ -27,6 +27,11 @@ pub const FLOORS: &[Floor] = &[
     floor("before SNAP", 1500, "learners were sent a snapshot"),
     floor("before DIFF", 10_000, "learners were sent what they lacked"),
     floor(
+        "before a piece of a long batch",
+        1,
+        "pieces of long batches shared a sync",
+    ),
+    floor(
         "before a log is rolled",
         40_000,
         "logs were rolled for a snapshot",

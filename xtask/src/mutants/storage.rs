@@ -32,7 +32,17 @@ pub(crate) const MUTANTS: &[Mutant] = &[
             "storage/src/log/writer.rs",
             "«self.sync()?;»
         self.close_file()",
-            "self.write_out(false)?;",
+            "self.write_out(Destination::PageCache)?;",
+        )],
+    },
+    Mutant {
+        name: "pieces-not-synced",
+        what: "the pieces of a long batch are acknowledged without their sync",
+        like: "",
+        edits: &[(
+            "storage/src/log/writer.rs",
+            "let sync = || «current.file.sync_data()»;",
+            "Ok(())",
         )],
     },
     Mutant {

@@ -250,7 +250,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "maxBatchSize",
         int(Unit::Count, 0, 1000),
-        "Maximum transactions per fsync, except in elections and stops; 0 is unlimited.",
+        "Maximum transactions per fsync, except in elections and stops, or while syncs take 50 ms; \
+         0 is unlimited.",
     ),
     d(
         "java.net.preferIPv4Stack",

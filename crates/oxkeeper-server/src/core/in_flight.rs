@@ -8,6 +8,9 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::Footprint;
 use oxkeeper_types::Millis;
 
+/// An election waits until the disk has written its queue.
+const BACKLOG_TIME: Millis = Millis(1000);
+
 pub(super) struct InFlight {
     writes: Reservation,
     history: Reservation,
@@ -43,6 +46,7 @@ impl InFlight {
             unapplied: held.transactions,
             logged: core.space.queued(),
             sync_ms: disk.sync_ms.load(Relaxed),
+            confirmed_sync_ms: disk.confirmed_sync_ms.load(Relaxed),
         });
         core.writes.publish(taken, held.own_requests, growth);
         disk.fit_window(core.memory.window());
@@ -54,14 +58,25 @@ impl InFlight {
         self.writes.resize(others + (encoded - reserved));
         self.history.resize(held.history.saturating_sub(encoded));
 
-        // What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and
-        // commits. An Oxkeeper leader leaves it in its log, where a snapshot can replace it.
-        disk.extend_to(held.zookeeper_patience.map_or(0, |patience| {
-            let in_time = disk.loggable_within(Millis(patience.0 / 2));
-            let in_memory = core.memory.room(Use::Writes).saturating_sub(others as u64);
-            in_time.min(in_memory)
-        }));
+        disk.extend_to(match backlog_in_time(disk, held.zookeeper_patience) {
+            0 => 0,
+            bytes => bytes.min(core.memory.room(Use::Writes).saturating_sub(others as u64)),
+        });
     }
+}
+
+/// How long the disk's queue may be if there is memory for it.
+///
+/// What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and commits. An
+/// Oxkeeper leader leaves it in its log, where a snapshot can replace it.
+#[inline]
+fn backlog_in_time(disk: &Backlog, zookeeper_patience: Option<Millis>) -> u64 {
+    let Some(patience) = zookeeper_patience else {
+        return disk.writable_within(BACKLOG_TIME);
+    };
+
+    let time = Millis(patience.0 / 2);
+    disk.loggable_within(time).max(disk.writable_within(time))
 }
 
 /// The part of the transactions in flight that the link's reservation covers. Until UPTODATE, it

@@ -259,7 +259,7 @@ impl DiskQueue {
 
         let is_awaited = std::mem::take(&mut waiting.hurried) || waiting.stopped;
         let mut count = waiting.requests.len();
-        if !is_awaited {
+        if !is_awaited && !self.history.backlog.has_slow_syncs() {
             count = count.min(batch_max);
         }
         waiting.measure(count, metrics);
@@ -308,6 +308,14 @@ mod tests {
             [0; 2].map(|_| taken(&queue, &at_once, Instant::now())),
             [3, 2]
         );
+    }
+
+    #[test]
+    fn a_slow_sync_takes_the_whole_queue() {
+        let queue = queue_of(5);
+        queue.history.backlog.time_sync(100, 50);
+        let at_once = batching(3, Duration::ZERO, Duration::ZERO);
+        assert_eq!(taken(&queue, &at_once, Instant::now()), 5);
     }
 
     #[test]

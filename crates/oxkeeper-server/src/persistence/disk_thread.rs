@@ -15,6 +15,7 @@ use super::disk_queue::{backlog_bytes, bytes, is_logging};
 use super::group_commit::{GroupCommit, Synced};
 use super::history_file;
 use super::metadata_thread::{self, MetadataQueue};
+use super::pieces::{Pieces, count_to_fill};
 use super::replacement::Plan;
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{Metrics, bump};
@@ -64,6 +65,15 @@ pub struct DiskThread {
 
 /// The server is halted, so the thread must not touch the files again.
 struct Halted;
+
+/// The first requests of a batch, which one sync has made durable.
+struct Part {
+    count: usize,
+    done: Vec<Persisted>,
+    /// In microseconds.
+    start: u64,
+    end: u64,
+}
 
 impl DiskThread {
     fn note_repair(&self, text: String) {
@@ -313,29 +323,69 @@ impl DiskThread {
             batch.push(Persist::RollLog);
         }
 
-        let memory_max = self.server.history.backlog.batch_bytes_max();
-        let part_max = self.server.files.log.unsynced_bytes_max.min(memory_max);
         let mut synced = None;
         while !batch.is_empty() {
             check(self, batch)?;
-            let rest = split_after_bytes(batch, part_max);
-            synced = self.persist_part(batch)?;
-            batch.extend(rest);
+            let part = self.persist_part(batch)?;
+            synced = self.report(batch, part);
         }
         Ok(synced)
     }
 
-    /// Makes `batch` durable, empties it and notifies the core. Returns its measurements if it held
-    /// only transactions.
-    fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
-        if !batch.iter().all(is_logging) {
-            self.take_over_metadata()?;
-        }
-
+    /// Makes the first requests of `batch` durable.
+    fn persist_part(&mut self, batch: &[Persist]) -> Result<Part, Halted> {
+        let backlog = &self.server.history.backlog;
+        let memory_max = backlog.batch_bytes_max();
+        let piece_bytes = self.server.files.log.unsynced_bytes_max.min(memory_max);
         self.persister.roll_at(self.roll_bytes());
-        let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
+
+        // A disk that is short of space needs the rolls between the parts.
+        let is_low = self.queue.space.roll_bytes().is_some();
+        if is_low {
+            backlog.forget_bandwidth();
+        }
+        let is_covered = || {
+            self.persister
+                .may_persist_pieces(self.queue.metadata.written())
+        };
+        let pieces = Pieces::of(batch, piece_bytes).filter(|_| !is_low && is_covered());
+
+        let count;
+        let (done, start, end) = if let Some(mut pieces) = pieces {
+            let persist = || self.persister.persist_pieces(&mut pieces);
+            let timed = self.metrics.disk.timed(persist);
+            count = pieces.count;
+            backlog.time_pieces(batch[..count].iter().map(bytes).sum(), pieces.write_time);
+            timed
+        } else {
+            count = count_to_fill(batch, piece_bytes);
+            let part = &batch[..count];
+            if !part.iter().all(is_logging) {
+                self.take_over_metadata()?;
+            }
+            self.metrics.disk.timed(|| self.persister.persist(part))
+        };
+
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();
+        Ok(Part {
+            count,
+            done,
+            start,
+            end,
+        })
+    }
+
+    /// Removes the part from `requests` and notifies the core. Returns its measurements if it held
+    /// only transactions.
+    fn report(&self, requests: &mut Vec<Persist>, part: Part) -> Option<Synced> {
+        let Part {
+            count,
+            done,
+            start,
+            end,
+        } = part;
+        let batch = &requests[..count];
 
         let total: usize = batch.iter().map(bytes).sum();
         let appends = batch
@@ -369,7 +419,7 @@ impl DiskThread {
             _ => None,
         };
 
-        batch.clear();
+        requests.drain(..count);
         self.note_synced();
         if done.contains(&Persisted::Healed) {
             tracing::warn!(
@@ -388,7 +438,7 @@ impl DiskThread {
         } else if !events.is_empty() {
             self.core.enqueue_all(events);
         }
-        Ok(synced)
+        synced
     }
 
     fn note_synced(&self) {
@@ -585,20 +635,6 @@ impl DiskThread {
 fn is_expendable(rest: &[Persist], snapshot: Zxid) -> bool {
     matches!(rest[0], Persist::Append { zxid, .. } if zxid > snapshot)
         && rest.iter().all(is_logging)
-}
-
-/// Ends `batch` with the request that brings it to `bytes_max`, and returns the later requests.
-fn split_after_bytes(batch: &mut Vec<Persist>, bytes_max: usize) -> Vec<Persist> {
-    let mut length = 0;
-    let is_full = |request: &Persist| {
-        length += bytes(request);
-        length >= bytes_max
-    };
-
-    match batch.iter().position(is_full) {
-        Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
-        _ => Vec::new(),
-    }
 }
 
 /// Logs slow syncs with the text of ZooKeeper's `FileTxnLog.commit`, which alerts match.

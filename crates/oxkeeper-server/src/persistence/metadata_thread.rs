@@ -7,6 +7,7 @@ use crate::util::lock::lock;
 use crate::util::supervisor::{FailureKind, Supervisor};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
 use oxkeeper_storage::last_synced::LastSynced;
+use oxkeeper_types::Zxid;
 
 /// The thread's input. A newer update replaces one that still waits.
 #[derive(Default)]
@@ -18,6 +19,8 @@ pub(super) struct MetadataQueue {
 #[derive(Default)]
 struct State {
     waiting: Option<Update>,
+    /// The last zxid in the last `.lastSynced` that this thread wrote, unless it was taken over.
+    written: Option<Zxid>,
     is_writing: bool,
     is_stopped: bool,
 }
@@ -44,6 +47,11 @@ impl MetadataQueue {
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+        state.written = None;
+    }
+
+    pub(super) fn written(&self) -> Zxid {
+        lock(&self.state).written.unwrap_or(Zxid::NONE)
     }
 
     /// Ends the thread, without writing what still waits.
@@ -75,14 +83,17 @@ impl MetadataQueue {
 
 pub(super) fn run(queue: &MetadataQueue, server: &StorageContext, supervisor: &Supervisor) {
     while let Some(Update { last_synced }) = queue.take() {
-        if let Some(last_synced) = last_synced
-            && let Err(error) = last_synced.write(&*server.disk, &server.files.dirs)
-        {
-            let message = format!(
-                ".lastSynced cannot be written, so the server stops. No acknowledged write is \
-                 lost. Cause: {error}"
-            );
-            supervisor.fail(FailureKind::Disk, message);
+        if let Some(last_synced) = last_synced {
+            match last_synced.write(&*server.disk, &server.files.dirs) {
+                Ok(()) => lock(&queue.state).written = Some(last_synced.last),
+                Err(error) => {
+                    let message = format!(
+                        ".lastSynced cannot be written, so the server stops. No acknowledged \
+                         write is lost. Cause: {error}"
+                    );
+                    supervisor.fail(FailureKind::Disk, message);
+                }
+            }
         }
         // A clean stop writes `.history` itself.
         if supervisor.is_halted() || lock(&queue.state).is_stopped {

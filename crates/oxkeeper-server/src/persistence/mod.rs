@@ -6,6 +6,7 @@ pub(crate) mod file_watch;
 mod group_commit;
 mod history_file;
 mod metadata_thread;
+mod pieces;
 pub mod recovery;
 mod replacement;
 pub(crate) mod reserve;

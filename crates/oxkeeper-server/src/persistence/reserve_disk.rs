@@ -210,6 +210,15 @@ impl ReserveFile {
             result => result,
         }
     }
+
+    fn await_claim(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        if offset + bytes > self.claimed.load(Relaxed) {
+            self.disk
+                .retry(&self.path, bytes, || self.claim(offset, bytes))?;
+            self.claimed.store(offset + bytes, Relaxed);
+        }
+        Ok(())
+    }
 }
 
 impl DiskFile for ReserveFile {
@@ -226,11 +235,7 @@ impl DiskFile for ReserveFile {
 
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let length = bytes.len() as u64;
-        if offset + length > self.claimed.load(Relaxed) {
-            self.disk
-                .retry(&self.path, length, || self.claim(offset, length))?;
-            self.claimed.store(offset + length, Relaxed);
-        }
+        self.await_claim(offset, length)?;
 
         // A log's first batch includes the unsynced header.
         let rewritten_prefix = if offset == 0 { length } else { 0 };
@@ -244,6 +249,16 @@ impl DiskFile for ReserveFile {
             self.disk.retry(&self.path, length, write)
         };
         result.inspect(|()| self.unsynced_end.store(0, Relaxed))
+    }
+
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let length = bytes.len() as u64;
+        self.await_claim(offset, length)?;
+        self.unsynced_end.fetch_max(offset + length, Relaxed);
+
+        // Earlier such writes have left nothing in the page cache that a failure could drop.
+        let write = || self.file.write_to_device_at(offset, bytes);
+        self.disk.retry(&self.path, length, write)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -1,11 +1,12 @@
 //! The size of the disk's queue, and when it must hold up those who add to it.
 
-use super::sync_latency::SyncLatency;
+use super::sync_latency::{SLOW_MS_MIN, SyncLatency};
 use super::write_pause::pause_for;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_storage::log::writer::UNSYNCED_BYTES_MAX;
 use oxkeeper_types::Millis;
@@ -26,8 +27,11 @@ pub struct Backlog {
     sync_latency: Mutex<SyncLatency>,
     /// Its last estimate.
     pub(crate) sync_ms: AtomicUsize,
+    pub(crate) confirmed_sync_ms: AtomicUsize,
     /// How long the last sync took, including its writes.
     last_sync_ms: AtomicUsize,
+    /// How fast the device took the last pieces that shared a sync. 0 if that is unknown.
+    bytes_per_ms: AtomicUsize,
 }
 
 impl Default for Backlog {
@@ -40,7 +44,9 @@ impl Default for Backlog {
             credit: AtomicUsize::new(0),
             sync_latency: Mutex::default(),
             sync_ms: AtomicUsize::new(0),
+            confirmed_sync_ms: AtomicUsize::new(0),
             last_sync_ms: AtomicUsize::new(0),
+            bytes_per_ms: AtomicUsize::new(0),
         }
     }
 }
@@ -75,12 +81,36 @@ impl Backlog {
     }
 
     pub(crate) fn time_sync(&self, bytes: usize, ms: u64) {
-        let latency_ms = lock(&self.sync_latency).on_sync(bytes as u64, ms);
+        let mut latency = lock(&self.sync_latency);
+        let latency_ms = latency.on_sync(bytes as u64, ms);
         self.sync_ms.store(latency_ms as usize, Relaxed);
+        self.confirmed_sync_ms
+            .store(latency.confirmed_ms() as usize, Relaxed);
         self.last_sync_ms.store(ms as usize, Relaxed);
     }
 
-    /// The bytes that full syncs would log in `time`, if each took as long as the last one. A sync
+    pub(crate) fn time_pieces(&self, bytes: usize, time: Duration) {
+        let ms = time.as_millis().max(1) as usize;
+        self.bytes_per_ms.store(bytes / ms, Relaxed);
+    }
+
+    /// Each piece takes a sync of its own for now.
+    pub(crate) fn forget_bandwidth(&self) {
+        self.bytes_per_ms.store(0, Relaxed);
+    }
+
+    /// The bytes that the device would take in `time`, without the sync that they share.
+    #[inline]
+    pub(crate) fn writable_within(&self, time: Millis) -> u64 {
+        (self.bytes_per_ms.load(Relaxed) as u64).saturating_mul(time.0 as u64)
+    }
+
+    /// Whether more transactions per sync would raise the rate noticeably.
+    pub(crate) fn has_slow_syncs(&self) -> bool {
+        self.last_sync_ms.load(Relaxed) as u64 >= SLOW_MS_MIN
+    }
+
+    /// The bytes that a piece per sync would log in `time`, if each sync took as long as the last one. A sync
     /// in progress does not count, because a disk that has stalled is usually fast afterwards.
     pub(crate) fn loggable_within(&self, time: Millis) -> u64 {
         let per_sync = self.batch_bytes_max().min(UNSYNCED_BYTES_MAX) as u64;

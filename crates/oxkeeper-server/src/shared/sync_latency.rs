@@ -2,13 +2,15 @@
 //! rate of a disk with a high latency, but only lengthen the queue of one with little bandwidth.
 
 /// A quicker sync says nothing about either.
-const SLOW_MS_MIN: u64 = 50;
+pub(super) const SLOW_MS_MIN: u64 = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct SyncLatency {
     /// The bytes and milliseconds of the previous sync.
     previous: (u64, u64),
     estimate_ms: u64,
+    /// Slow syncs of two sizes have led to the estimate.
+    is_confirmed: bool,
 }
 
 impl SyncLatency {
@@ -21,8 +23,10 @@ impl SyncLatency {
         let extra_bytes = large_bytes - small_bytes;
 
         let estimate_ms = if previous.1 < SLOW_MS_MIN {
+            self.is_confirmed = false;
             ms
         } else if extra_bytes > small_bytes / 4 {
+            self.is_confirmed = true;
             let for_bytes_ms = large_ms.saturating_sub(small_ms) * small_bytes / extra_bytes;
             small_ms.saturating_sub(for_bytes_ms)
         } else {
@@ -31,6 +35,12 @@ impl SyncLatency {
 
         self.estimate_ms = estimate_ms.min(ms);
         self.estimate_ms
+    }
+
+    /// The estimate, unless a single stall or little bandwidth could explain it.
+    pub(super) fn confirmed_ms(&self) -> u64 {
+        let is_slow = self.is_confirmed && self.estimate_ms >= SLOW_MS_MIN;
+        if is_slow { self.estimate_ms } else { 0 }
     }
 }
 
@@ -49,6 +59,16 @@ mod tests {
             let estimates =
                 [1, 2, 2].map(|mb| latency.on_sync(mb << 20, latency_ms + mb * ms_per_mb));
             assert_eq!(estimates, expected, "{disk}");
+            assert_eq!(latency.confirmed_ms(), expected[2], "{disk}");
+        }
+    }
+
+    #[test]
+    fn neither_a_stall_nor_syncs_of_one_size_confirm_a_latency() {
+        let mut latency = SyncLatency::default();
+        for (bytes, ms) in [(100, 1), (1000, 900), (5000, 1), (1000, 900), (1000, 900)] {
+            latency.on_sync(bytes, ms);
+            assert_eq!(latency.confirmed_ms(), 0);
         }
     }
 }

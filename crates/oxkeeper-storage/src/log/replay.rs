@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 /// How far past a clean end to look for unexpected data.
 const CLEAN_WINDOW_BYTES: u64 = 1 << 20;
 
-/// The records of a torn batch start within this distance of each other. Earlier releases assume
-/// the same value.
+/// The records of a torn batch start within this distance of each other, unless `.lastSynced`
+/// covers their file. Earlier releases assume the same value.
 const TORN_BYTES_MAX: u64 = 16 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX as u64 <= TORN_BYTES_MAX);
 
@@ -102,6 +102,18 @@ pub fn replay_log(
     range: Range<'_>,
     visit: &mut dyn FnMut(&Path, RawRecord) -> StorageResult<()>,
 ) -> StorageResult<LogReport> {
+    replay_recorded_log(disk, dir, range, Zxid::NONE, visit)
+}
+
+/// Like [`replay_log`], on a member whose `.lastSynced` has the zxid `recorded`. The rest of that
+/// transaction's file may be a single batch.
+pub(crate) fn replay_recorded_log(
+    disk: &dyn Disk,
+    dir: &Path,
+    range: Range<'_>,
+    recorded: Zxid,
+    visit: &mut dyn FnMut(&Path, RawRecord) -> StorageResult<()>,
+) -> StorageResult<LogReport> {
     let Range {
         after,
         refuse_gap,
@@ -181,14 +193,12 @@ pub fn replay_log(
 
         let last_good = report.last_logged.unwrap_or(file.first);
         let is_last = index + 1 == files.len();
-        check_end(
-            disk,
-            &reader,
-            stop,
-            is_last,
-            End { last_good, synced },
-            &mut report,
-        )?;
+        let end = End {
+            last_good,
+            synced,
+            is_batch_bounded: !(file.first..=last_good).contains(&recorded),
+        };
+        check_end(disk, &reader, stop, is_last, end, &mut report)?;
         if is_last {
             make_durable(disk, file)?;
         }
@@ -264,7 +274,12 @@ fn has_records(
     Ok(match reader.read_next()? {
         Next::Record(_) => true,
         Next::Stop(stop) if is_last => {
-            check_end(disk, &reader, stop, true, End { last_good, synced }, report)?;
+            let end = End {
+                last_good,
+                synced,
+                is_batch_bounded: true,
+            };
+            check_end(disk, &reader, stop, true, end, report)?;
             false
         }
         Next::Stop(Stop::Clean { offset }) => {
@@ -323,6 +338,8 @@ fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> Stora
 struct End {
     last_good: Zxid,
     synced: Zxid,
+    /// [`TORN_BYTES_MAX`] applies.
+    is_batch_bounded: bool,
 }
 
 /// Checks that a file may end here, and truncates a torn tail.
@@ -331,7 +348,11 @@ fn check_end(
     reader: &LogFileReader,
     stop: Stop,
     is_last: bool,
-    End { last_good, synced }: End,
+    End {
+        last_good,
+        synced,
+        is_batch_bounded,
+    }: End,
     report: &mut LogReport,
 ) -> StorageResult<()> {
     let path = reader.path();
@@ -379,7 +400,7 @@ fn check_end(
     // A valid record more than a batch away was written after this offset was synced.
     if let Some(record) = beyond
         .last_record
-        .filter(|record| *record > offset + TORN_BYTES_MAX)
+        .filter(|record| is_batch_bounded && *record > offset + TORN_BYTES_MAX)
     {
         let got = format!("{reason}; there are valid transactions after it up to offset {record}");
         return Err(StorageError::damaged(

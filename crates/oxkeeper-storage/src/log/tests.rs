@@ -2,7 +2,7 @@
 
 use super::format::HEADER_BYTES;
 use super::reader::{LogFileReader, Opened};
-use super::replay::{LogReport, Range, replay_log};
+use super::replay::{LogReport, Range, replay_log, replay_recorded_log};
 use super::truncate::truncate_history;
 use super::writer::{UNSYNCED_BYTES_MAX, ZERO_AHEAD_BYTES};
 use super::*;
@@ -12,7 +12,7 @@ use crate::fault_disk::{Fault, FaultDisk, Loss};
 use crate::last_synced::LastSynced;
 use crate::names::{Compression, Dirs};
 use crate::persist::Persister;
-use oxkeeper_types::persist::Persist;
+use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -256,6 +256,59 @@ fn a_batch_that_grows_the_file_takes_one_sync() {
 
         fixture.disk.crash(Loss::Everything);
         assert_eq!(fixture.read_from(1).len(), 33);
+    }
+}
+
+#[test]
+fn pieces_need_a_last_synced_that_covers_their_file() {
+    let fixture = Fixture::new();
+    let mut persister = member(&fixture);
+    assert!(persister.may_persist_pieces(Zxid::NONE));
+
+    persister.persist(&[Persist::RollLog]).unwrap();
+    assert!(!persister.may_persist_pieces(Zxid(1)));
+    persister.persist(&[append(2, 100)]).unwrap();
+    let deferred = [1, 2].map(|zxid| persister.may_persist_pieces(Zxid(zxid)));
+    assert_eq!(deferred, [false, true]);
+
+    let mut standalone = Persister::new(Fixture::new().writer(SMALL, 0));
+    standalone.persist(&[append(1, 100)]).unwrap();
+    assert!(!standalone.may_persist_pieces(Zxid::NONE));
+}
+
+/// A member that has logged 20 MiB after transaction 1, with one sync.
+fn logged_in_pieces() -> Fixture {
+    let fixture = Fixture::new();
+    let mut persister = member(&fixture);
+    let batch = Vec::from_iter((2..22).map(|zxid| append(zxid, 1 << 20)));
+
+    let before = fixture.disk.durable_writes().bytes;
+    let done = persister.persist_pieces(batch.chunks(5)).unwrap();
+    assert_eq!(done, [Persisted::Log { through: Zxid(21) }]);
+    assert_eq!(fixture.disk.durable_writes().bytes, before);
+    fixture
+}
+
+#[test]
+fn pieces_are_durable_after_their_one_sync() {
+    let fixture = logged_in_pieces();
+    fixture.disk.crash(Loss::Everything);
+    assert_eq!(fixture.read_from(1), Vec::from_iter(1..22));
+}
+
+#[test]
+fn an_early_hole_is_a_torn_write_only_after_what_last_synced_records_of_its_file() {
+    for (recorded, is_torn) in [(Zxid::NONE, false), (Zxid(1), true), (Zxid(2), false)] {
+        let fixture = logged_in_pieces();
+        fixture.damage(1, |bytes| bytes[4096..8192].fill(0));
+
+        let (disk, dir) = (&fixture.disk, &fixture.dirs.logs);
+        let replayed =
+            replay_recorded_log(disk, dir, range(0, false), recorded, &mut |_, _| Ok(()));
+        match replayed {
+            Ok(report) => assert!(is_torn && report.cut.unwrap().last_good == Zxid(1)),
+            Err(error) => assert!(!is_torn && error.to_string().contains("valid transactions")),
+        }
     }
 }
 

@@ -34,7 +34,7 @@ pub const ZERO_AHEAD_BYTES: u64 = 512 << 10;
 const ZEROS_FOR_BATCHES_BELOW: u64 = 64 << 10;
 
 /// The most bytes that may be unsynced at once; a larger batch is synced in parts. Recovery relies
-/// on this to distinguish a torn write from corruption.
+/// on this to distinguish a torn write from corruption, unless `.lastSynced` covers the file.
 pub const UNSYNCED_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +112,8 @@ pub struct LogWriter {
     pub(crate) is_evidence: bool,
     /// The value of [`LogWriter::bytes_appended`] at the last periodic update of `.lastSynced`.
     recorded_at: u64,
+    /// The last zxid in the last `.lastSynced` whose writing was not deferred.
+    pub(crate) recorded: Zxid,
     /// See [`crate::Persister::defer_last_synced`].
     pub(crate) defers_updates: bool,
     /// `synced` has changed since it was last written or taken.
@@ -120,8 +122,17 @@ pub struct LogWriter {
     pub(crate) anchor: Option<Anchor>,
 }
 
+/// How far [`LogWriter::write_out`] takes the records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    PageCache,
+    Device,
+    StableStorage,
+}
+
 struct Current {
     path: PathBuf,
+    first: Zxid,
     file: Box<dyn DiskFile>,
     /// Bytes of header and records that were written.
     written: u64,
@@ -160,6 +171,7 @@ impl LogWriter {
             synced: None,
             is_evidence: false,
             recorded_at: 0,
+            recorded: Zxid::NONE,
             defers_updates: false,
             has_deferred_update: false,
             anchor: None,
@@ -208,6 +220,16 @@ impl LogWriter {
 
     /// Encodes one transaction; it is durable after [`LogWriter::sync`].
     pub fn append(&mut self, zxid: Zxid, body: &[u8]) -> StorageResult<()> {
+        self.encode(zxid, body)?;
+        if self.buffer.content().len() >= self.options.unsynced_bytes_max {
+            self.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Adds a transaction to the buffer, whatever that holds already.
+    #[inline]
+    pub(crate) fn encode(&mut self, zxid: Zxid, body: &[u8]) -> StorageResult<()> {
         if zxid <= self.last {
             let path = self
                 .current
@@ -249,11 +271,27 @@ impl LogWriter {
             format::write_record(out, body)
         });
         self.last = zxid;
-
-        if self.buffer.content().len() >= self.options.unsynced_bytes_max {
-            self.sync()?;
-        }
         Ok(())
+    }
+
+    /// Whether a batch may exceed [`UNSYNCED_BYTES_MAX`], because `.lastSynced` covers the current
+    /// file. `deferred` is the last zxid in the last deferred update that was written.
+    pub(crate) fn may_write_pieces(&self, deferred: Zxid) -> bool {
+        let is_covered = |current: &Current| current.first <= self.recorded.max(deferred);
+        self.current.as_ref().is_some_and(is_covered)
+    }
+
+    /// Writes the encoded transactions to the device. [`LogWriter::sync_pieces`] must follow.
+    pub(crate) fn write_piece(&mut self) -> StorageResult<()> {
+        self.write_out(Destination::Device)
+    }
+
+    pub(crate) fn sync_pieces(&mut self) -> StorageResult<()> {
+        let current = self.current.as_ref().expect("a piece was written");
+        let sync = || current.file.sync_data();
+        observed(&mut self.observer, &current.path, current.allocated, sync)
+            .map_err(|e| StorageError::io("sync", &current.path, e))?;
+        self.sync()
     }
 
     /// Writes what was appended and makes it durable, unless `forceSync` is off. That takes one
@@ -261,7 +299,11 @@ impl LogWriter {
     /// and closes a file that has outgrown its limit.
     pub fn sync(&mut self) -> StorageResult<()> {
         let is_name_synced = self.sync_header()?;
-        self.write_out(self.options.force_sync)?;
+        self.write_out(if self.options.force_sync {
+            Destination::StableStorage
+        } else {
+            Destination::PageCache
+        })?;
 
         // Sync the directory after creating a file. ZooKeeper does not, so it can lose a whole new
         // log (DK021).
@@ -375,6 +417,7 @@ impl LogWriter {
             .append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
         self.current = Some(Current {
             path,
+            first,
             file,
             written: 0,
             allocated: 0,
@@ -383,9 +426,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes the buffered records, as whole blocks if the file is long enough, and syncs them if
-    /// `durable` is set.
-    fn write_out(&mut self, durable: bool) -> StorageResult<()> {
+    /// Writes the buffered records, as whole blocks if the file is long enough.
+    fn write_out(&mut self, destination: Destination) -> StorageResult<()> {
         let LogWriter {
             current: Some(current),
             buffer,
@@ -429,12 +471,12 @@ impl LogWriter {
             allocated,
             ..
         } = &*current;
-        let done = if durable {
-            observed(observer, path, *allocated, || {
+        let done = match destination {
+            Destination::PageCache => file.write_at(from, bytes),
+            Destination::Device => file.write_to_device_at(from, bytes),
+            Destination::StableStorage => observed(observer, path, *allocated, || {
                 file.write_durable_at(from, bytes)
-            })
-        } else {
-            file.write_at(from, bytes)
+            }),
         };
         done.map_err(|e| StorageError::io("write", path, e))?;
 

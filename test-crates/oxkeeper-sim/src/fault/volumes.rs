@@ -223,6 +223,11 @@ impl DiskFile for LimitedFile {
         self.file.write_at(offset, bytes)
     }
 
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.require(offset + bytes.len() as u64)?;
+        self.file.write_to_device_at(offset, bytes)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }

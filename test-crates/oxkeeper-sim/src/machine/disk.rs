@@ -251,6 +251,11 @@ impl DiskFile for PacedFile {
         self.sync_data()
     }
 
+    fn write_to_device_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        pass_point("before a piece of a long batch");
+        self.write_at(offset, bytes)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.disk.sync(&self.name, || self.file.sync_data())
     }

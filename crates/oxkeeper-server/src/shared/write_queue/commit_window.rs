@@ -35,6 +35,8 @@ pub(crate) struct Round {
     pub logged: u64,
     /// The latency of the log's syncs.
     pub sync_ms: usize,
+    /// The same, once it is known to be neither a single stall nor due to their size. Otherwise 0.
+    pub confirmed_sync_ms: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +96,8 @@ impl CommitWindow {
             self.lone_latency_ms = self.confirm_latency(start, round);
         }
 
-        let assumed = (self.latency_ms() * BYTES_PER_MS_MAX).saturating_sub(FLOOR_BYTES);
+        let latency_ms = self.latency_ms().max(round.confirmed_sync_ms);
+        let assumed = (latency_ms * BYTES_PER_MS_MAX).saturating_sub(FLOOR_BYTES);
         let capacity = self.capacity.unwrap_or(usize::MAX);
         self.proven.max(assumed.min(capacity))
     }
@@ -285,6 +288,15 @@ mod tests {
 
         let took_ms = link.burst(50_000_000).took_ms;
         assert!(took_ms < 8000, "{took_ms} ms");
+    }
+
+    #[test]
+    fn syncs_that_are_known_to_be_slow_open_the_window_at_once() {
+        let mut link = Link::new(FAST, 1);
+        link.in_transit = vec![0; 1000].into();
+        link.round.confirmed_sync_ms = 500;
+
+        assert_eq!(link.burst(50_000_000).took_ms, 1400);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::disk::Disk;
 use crate::error::{GAP_ADVICE, StorageError, StorageResult};
 use crate::log::RawRecord;
 use crate::log::order::{comes_next, is_next_number};
-use crate::log::replay::{Gap, LogReport, Range, replay_log};
+use crate::log::replay::{Gap, LogReport, Range, replay_recorded_log};
 use crate::log::truncate::history_before;
 use crate::names::{Dirs, list_snapshots};
 use crate::recovery::continuity::Continuity;
@@ -70,7 +70,7 @@ pub(super) fn replay(
     tail.after = after;
 
     let started = std::time::Instant::now();
-    report.log = replay_log(disk, &dirs.logs, range, &mut |path, record| {
+    report.log = replay_recorded_log(disk, &dirs.logs, range, synced, &mut |path, record| {
         replayer.replay(path, &record)?;
         tail.push(record);
         Ok(())
