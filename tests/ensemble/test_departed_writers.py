@@ -57,6 +57,14 @@ def test_a_close_behind_waiting_writes_takes_effect(scope):
     equal(server.mntr("stale_sessions_expired"), 0)
 
 
+def test_a_close_behind_more_than_the_sockets_hold_is_read_at_once(scope):
+    """With this timeout, a server that only kept the send moving would read nothing for 100 s."""
+    server, stall = leave_in_a_stall(scope, [*WRITES * 5, CLOSE], timeout_ms=600_000)
+    stall.stop()
+
+    equal(writes_at_release(server), 5 * len(WRITES))
+
+
 def test_a_close_takes_effect_without_memory_to_read_ahead(scope):
     # They fit in a socket's receive buffer.
     writes = [wire.set_data("/value", bytes(10_000))] * 6

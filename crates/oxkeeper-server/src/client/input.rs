@@ -31,6 +31,8 @@ pub(super) struct Input {
     pub pending: Vec<u8>,
     /// Follows `pending`.
     ahead: VecDeque<u8>,
+    /// See [`Input::keep_level`].
+    level: usize,
     /// How many of the newest bytes in those two have not been searched for pings.
     unsearched: usize,
     /// More may follow `pending` without an event.
@@ -138,8 +140,21 @@ impl Input {
         let length = self.ahead.read(buffer)?;
         if self.ahead.is_empty() {
             self.ahead = VecDeque::new();
+            self.level = 0;
         }
         Ok(length)
+    }
+
+    /// The input that it can hold ahead without more memory.
+    pub(super) fn ahead_capacity(&self) -> usize {
+        self.ahead.capacity()
+    }
+
+    /// Returns `allowed`, or what was read ahead under an earlier, larger value. The client's send
+    /// would otherwise block while the difference drains.
+    pub(super) fn keep_level(&mut self, allowed: usize) -> usize {
+        self.level = self.level.max(self.ahead.len().min(allowed));
+        self.level.max(allowed)
     }
 
     /// Moves up to `turn_bytes` from the socket into memory, until `bytes_max` are held there.

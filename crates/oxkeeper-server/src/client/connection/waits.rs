@@ -30,6 +30,10 @@ const BUFFERS_RETRY: Millis = Millis(5);
 const PAUSE_RETRY: Millis = Millis(1);
 const OUTPUT_RETRY: Millis = Millis(50);
 
+/// Requests that take this long count as stalled. The Go and C clients wait about a second for the
+/// response to a closeSession.
+const STALL: Millis = Millis(250);
+
 /// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
 const SEND_WAKING_BYTES: usize = 2 << 20;
 
@@ -410,22 +414,21 @@ impl Connection {
         Ok(())
     }
 
-    /// kazoo gives up on a blocked send after its session timeout divided by the number of servers.
-    /// Only a stall reads ahead, and no more than keeps the send moving: on a quorum that is merely
-    /// slow, a backlog would delay the client's pings and then block its send for longer.
+    /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
+    /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
+    /// the send moving, because kazoo gives up on a blocked one after its session timeout divided by
+    /// the number of servers.
     fn read_ahead_in_stall(&mut self, port: &ClientPort, scratch: &mut Buffers) {
-        let Some(since) = self.flow.blocked_since else {
+        let Some(blocked_since) = self.flow.blocked_since.map(to_millis) else {
             return;
         };
         let now = to_millis(port.serving.clock.micros());
-        let stalled = (now - to_millis(since)).0;
-        let period = wait_max(self.link.timeout()).0.max(1);
+        let oldest = self.output.sender.order.oldest_since();
+        let unanswered = now - oldest.map_or(blocked_since, |since| since.min(blocked_since));
 
         // A full socket raises no event.
-        let next_period = Millis(period - stalled % period);
-        self.flow
-            .retry_within(scratch, self.link.conn, next_period, now);
-        if stalled < period {
+        self.flow.retry_within(scratch, self.link.conn, STALL, now);
+        if unanswered < STALL {
             return;
         }
 
@@ -433,8 +436,10 @@ impl Connection {
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
-        let bytes = room.min((stalled / period) as usize * SEND_WAKING_BYTES);
-        self.read_ahead(port, bytes);
+        let periods = (now - blocked_since).0 / wait_max(self.link.timeout()).0.max(1);
+        let at_once = self.input.keep_level(room.saturating_sub(reserved / 2));
+        let wanted = at_once + periods as usize * SEND_WAKING_BYTES;
+        self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
     }
 
     /// Returns whether it stopped at `bytes_max`.

@@ -109,6 +109,11 @@ impl Order {
         self.in_core.len()
     }
 
+    /// When the oldest of them arrived.
+    pub(crate) fn oldest_since(&self) -> Option<Millis> {
+        self.in_core.front().map(|(request, _)| request.since)
+    }
+
     /// How many of them are writes, syncs or the handshake.
     pub(crate) fn writes(&self) -> usize {
         self.in_core.len() - self.reads
