@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import re
 import select
 import signal
 import socket
@@ -11,7 +12,7 @@ import threading
 import pytest
 
 from harness import wire
-from harness.checks import equal, wait
+from harness.checks import equal, note_metric, wait
 from harness.cluster import Cluster
 from harness.ports import raise_file_limit
 
@@ -78,7 +79,7 @@ def start_with_zookeeper_follower(scope):
     A slow link would not do: it also delays the TCP acknowledgements of ZooKeeper's requests, which then arrive
     hardly faster than they commit. Each follower gets a third of globalOutstandingLimit.
     """
-    return start(scope, "jooo", "globalOutstandingLimit=6000").servers
+    return start(scope, "jooo", "globalOutstandingLimit=6000", "admin.enableServer=true").servers
 
 
 @pytest.mark.needs("zookeeper")
@@ -97,6 +98,8 @@ def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves
     equal(bystander.result(), 0)
     assert leader.peak_mib() < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
+    metric = "oxkeeper_forwarded_writes_rejected_total"
+    equal(note_metric(metric, int(re.search(rf"\n{metric} (\d+)", leader.request("/metrics").body.decode())[1])), 1)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged)
 
 

@@ -57,6 +57,9 @@ pub struct Signals {
     /// For the log: the last session whose forwarded write found no memory to wait in. Not API.
     #[doc(hidden)]
     pub overrun_by: Option<SessionId>,
+    /// The number of such writes. Not API.
+    #[doc(hidden)]
+    pub overruns: u64,
     /// The number of sessions that this server has expired.
     pub sessions_expired: usize,
     /// A new monotonic time from which no request may get a response. The I/O layer must store it

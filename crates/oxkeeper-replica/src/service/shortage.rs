@@ -74,6 +74,7 @@ impl Service {
     ) -> SpaceDecision {
         let verdict = if self.is_overrun_by(request, has_window) {
             cx.signals.overrun_by = Some(request.session);
+            cx.signals.overruns += 1;
             SpaceDecision::Deny
         } else if self.is_short() {
             self.ration_forwarded(cx, request)

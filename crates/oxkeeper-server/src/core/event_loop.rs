@@ -393,6 +393,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
         if let Some(session) = self.effects.signals.overrun_by.take() {
             self.budgets.log_overrun(session, self.round_began);
+            let count = take(&mut self.effects.signals.overruns);
+            self.share.metrics.quorum.overruns.fetch_add(count, Relaxed);
         }
 
         if take(&mut self.began_serving)

@@ -214,6 +214,12 @@ pub(super) const METRICS: &[Metric] = &[
     )
     .only(Scope::Ensemble),
     metric(
+        "oxkeeper_forwarded_writes_rejected_total",
+        "Writes from ZooKeeper members that this leader had no memory to queue.",
+        Counter(|s| s.metrics.quorum.overruns.load(Relaxed)),
+    )
+    .only(Scope::Ensemble),
+    metric(
         "oxkeeper_divergences_total",
         "Times that this server's tree was found to differ from its quorum's or its leader's.",
         Counter(|s| history(s).divergences.load(Relaxed)),

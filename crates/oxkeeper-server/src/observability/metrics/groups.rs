@@ -71,6 +71,8 @@ pub struct PipelineMetrics {
 pub struct QuorumMetrics {
     /// As of the last report; `None` if local sessions are off.
     pub(crate) local_sessions: Mutex<Option<oxkeeper_replica::session::ExpiryBuckets>>,
+    /// Forwarded writes for which there was no memory.
+    pub(crate) overruns: AtomicU64,
     pub(crate) unavailable_ms: Summary,
     pub(crate) leader_unavailable_ms: Summary,
     pub(crate) follower_sync_ms: Summary,
