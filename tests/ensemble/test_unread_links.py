@@ -81,6 +81,28 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
     client.create("/own", "x" * 100_000)
 
 
+@pytest.mark.parametrize(("value_bytes", "writes", "batch_max"), [(100_000, 300, 50), (10, 5000, 1000)])
+def test_a_slow_sync_covers_more_than_the_logs_buffer_or_max_batch_size(scope, value_bytes, writes, batch_max):
+    follower, _, leader = start(scope, "ooj", limit_mib=128)
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+
+    follower.set_sync_delay(3)
+
+    def has_long_batch():
+        writer.pipeline([wire.set_data("/value", bytes(value_bytes))] * writes)
+        follower.client(timeout_ms=600_000).sync()
+        return follower.mntr("max_sync_processor_batch_size") > batch_max
+
+    wait("a long batch", has_long_batch)
+    follower.set_sync_delay(0)
+    writer.create("/last")
+
+    follower.restart()
+    assert follower.client().exists("/last")
+    equal(follower.mntr("wounded"), 0)
+
+
 def check_stop_abandons_backlog(stalled, leader, writes):
     client, writer = (server.client(timeout_ms=600_000) for server in (stalled, leader))
     writer.create("/value")
@@ -167,6 +189,43 @@ def test_a_stalled_master_sends_its_observers_backlog(scope, kind):
 
     wait("the last write to reach the observer", lambda: client.exists("/last"))
     assert "its backlog is sent from the log" in master.log.read_text()
+
+
+def check_session_survives_stalled_reads(sender, learner, leader):
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+    owner = learner.client(timeout_ms=2 * TIMEOUT_S * 1000)
+    owner.create("/lock", ephemeral=True)
+
+    def stay_active():
+        assert owner.exists("/lock")
+        time.sleep(0.2)
+
+    with sender.stalled_reads():
+        learner.freeze()
+        writer.pipeline([wire.set_data("/value", bytes(100_000))] * 300)
+        writer.create("/last")
+        learner.process.send_signal(signal.SIGCONT)
+
+        end = time.monotonic() + 3 * TIMEOUT_S
+        while time.monotonic() < end:
+            stay_active()
+        assert not owner.exists("/last"), "the stalled read should have held up the link"
+        assert writer.exists("/lock")
+
+    wait("the backlog to arrive", lambda: owner.exists("/last"))
+
+
+@pytest.mark.parametrize("kind", ["o", pytest.param("j", marks=pytest.mark.full)])
+def test_on_an_observer_whose_master_cannot_read_its_log(scope, kind):
+    *followers, leader, observer = start(scope, "ooj", "observerMasterPort=2191", observers=1, observer_kind=kind, own_hosts=True)
+    [master] = [follower for follower in followers if follower.mntr("synced_observers")]
+    check_session_survives_stalled_reads(master, observer, leader)
+
+
+def test_on_a_zookeeper_follower_whose_leader_cannot_read_its_log(scope):
+    zookeeper, _, leader = start(scope, "joo")
+    check_session_survives_stalled_reads(leader, zookeeper, leader)
 
 
 def test_on_a_stalled_observer_behind_a_master_and_zookeeper(scope):

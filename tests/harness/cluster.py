@@ -21,6 +21,7 @@ class Member(Server):
         super().__init__(scope, "admin.enableServer=false", "maxClientCnxns=0", "preAllocSize=1024", myid=myid)
         self.log = scope.dir / f"server{myid}.log"
         self.sync_delay_file = scope.dir / f"sync-delay{myid}"
+        self.read_stall_file = scope.dir / f"read-stall{myid}"
         self.variables["SERVER_JVMFLAGS"] = QUICK_JVM
 
         self.host = host
@@ -46,6 +47,15 @@ class Member(Server):
         staged = self.sync_delay_file.with_suffix(".new")
         staged.write_text(str(round(seconds * 1e6)))
         staged.replace(self.sync_delay_file)
+
+    @contextlib.contextmanager
+    def stalled_reads(self) -> Iterator[None]:
+        """Blocks Oxkeeper's reads of its files. It needs a cluster with `sync_delay`."""
+        self.read_stall_file.touch()
+        try:
+            yield
+        finally:
+            self.read_stall_file.unlink()
 
     @contextlib.contextmanager
     def limited_cpu(self, share: float) -> Iterator[None]:
@@ -138,6 +148,7 @@ class Cluster:
             if sync_delay is not None:
                 library = builds.c(Path(__file__).with_name("slow_sync.c"), "-shared", "-fPIC", "-ldl")
                 server.variables |= {"LD_PRELOAD": str(library), "SYNC_DELAY_FILE": str(server.sync_delay_file)}
+                server.variables["READ_STALL_FILE"] = str(server.read_stall_file)
             if memory_limit_mib:
                 server.configure(f"memoryLimitInMb={memory_limit_mib}")
                 server.variables["ZK_SERVER_HEAP"] = str(memory_limit_mib)

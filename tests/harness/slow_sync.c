@@ -1,5 +1,6 @@
 // Preloaded into a server, this delays each call that makes data durable.
 // The file named by SYNC_DELAY_FILE holds the delay in microseconds, and may be replaced while the server runs.
+// Positional reads block for as long as the file named by READ_STALL_FILE exists.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -45,4 +46,12 @@ ssize_t pwrite64(int descriptor, const void *data, size_t size, off64_t offset) 
         delay();
     }
     return ORIGINAL(pwrite64)(descriptor, data, size, offset);
+}
+
+ssize_t pread64(int descriptor, void *data, size_t size, off64_t offset) {
+    const char *path = getenv("READ_STALL_FILE");
+    while (path && access(path, F_OK) == 0) {
+        usleep(10000);
+    }
+    return ORIGINAL(pread64)(descriptor, data, size, offset);
 }

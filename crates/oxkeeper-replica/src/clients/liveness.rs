@@ -4,12 +4,14 @@ use super::{Clients, OwnWrite, Upstream, is_replicated};
 use crate::interface::input::Now;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
+use crate::session::Speaker;
 use crate::session::connect::timeout_ms;
 use crate::session::long_leases::LongLeases;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::SessionTouch;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Millis, OpCode, SessionId};
+use oxkeeper_zab::LinkId;
 use std::collections::BTreeSet;
 
 impl Clients {
@@ -21,6 +23,18 @@ impl Clients {
         {
             self.touched.insert(session, live.timeout);
             self.sessions.record_activity(session, now.monotonic);
+        }
+    }
+
+    /// Renews the sessions of a learner that cannot report them, because it gets no PING.
+    pub(crate) fn touch_sessions_of(&mut self, cx: &Step, link: LinkId) {
+        for (session, timeout) in cx.tree.sessions().iter() {
+            let speaker = self.sessions.open(session).and_then(|live| live.speaker);
+            if self.is_primary() && speaker == Some(Speaker::Learner(link)) {
+                self.touch(session, cx.now);
+            } else if self.observer_of(session) == Some(link) {
+                self.touch_relayed(session, timeout);
+            }
         }
     }
 

@@ -61,6 +61,12 @@ pub enum Event {
     ImageSent {
         image: ImageId,
     },
+    /// The link's PINGs wait behind a stalled read of the log. It is repeated while that lasts. Not
+    /// API.
+    #[doc(hidden)]
+    PingsHeldUp {
+        link: oxkeeper_zab::LinkId,
+    },
     Admission(AdmissionEvent),
     /// Lease traffic from the I/O layer. Not API.
     #[doc(hidden)]

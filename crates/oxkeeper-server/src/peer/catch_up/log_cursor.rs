@@ -1,7 +1,7 @@
 //! Reads a lagging learner's transactions from the log, or from memory until they are synced.
 //!
 //! It never waits for a sync, because the link's PINGs would wait too, and sessions would expire.
-//! A stalled read of the log still holds them up.
+//! While a read stalls, the core renews the learner's sessions instead.
 
 use super::logged_run::{LargeTxn, LoggedTxn, PACKET_END, PIECE_BYTES};
 use crate::shared::history::DataFiles;

@@ -15,8 +15,10 @@ use crate::shared::memory::Use;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
+use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_proto::quorum::Packet;
+use oxkeeper_replica::Event;
 use oxkeeper_types::Millis;
 
 /// How often a pause is reviewed without an event, since a follower that has stopped causes none.
@@ -25,6 +27,9 @@ const REVIEW_INTERVAL: Millis = Millis(20);
 /// Writes resume for at least this long, or this server's clients would take all the room before
 /// those of its learners.
 const RESUME_MIN: Millis = Millis(5);
+
+/// A read of the log that takes this long is stalled. The flush of each PING notices that.
+const READ_STALL: Duration = Duration::from_millis(100);
 
 /// ZooKeeper's `globalOutstandingLimit` bounds the memory of smaller requests.
 const HARMLESS_REQUEST_BYTES: usize = 1024;
@@ -69,6 +74,9 @@ impl FlowControl {
             // A backup or a trial has no clients to send away.
             if directory.members.contains_key(&link.server()) {
                 replace_backlog_with_snapshot(shared, link);
+                if link.take_read_stall(READ_STALL) {
+                    shared.core.enqueue(Event::PingsHeldUp { link: link.id });
+                }
 
                 // A ZooKeeper learner would take the room that the light writers leave.
                 if for_disk == WritePause::All && link.side == Side::Leader && link.ignores_pauses()

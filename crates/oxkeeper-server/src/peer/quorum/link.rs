@@ -54,6 +54,8 @@ pub struct PeerLink {
     pub(super) awaits_write: AtomicBool,
     /// The learner has introduced itself as an observer.
     pub(crate) is_observer: AtomicBool,
+    /// When the writer's current read of the log began, or was last reported as stalled.
+    reading_since: Mutex<Option<Instant>>,
     queue: Mutex<Queue>,
     wake: Condvar,
     /// The peer's server ID, or -1 until it has sent one.
@@ -90,6 +92,7 @@ impl PeerLink {
             permit_request: AtomicUsize::new(0),
             awaits_write: AtomicBool::new(false),
             is_observer: AtomicBool::new(false),
+            reading_since: Mutex::default(),
             queue: Mutex::new(Queue::new(memory.ledger.open(account), files)),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
@@ -313,6 +316,16 @@ impl PeerLink {
         queue.lag.should_rejoin(limit, tree_bytes, Instant::now())
     }
 
+    /// Whether a read of the log has held up the queue for `time`, since the last such result.
+    pub(super) fn take_read_stall(&self, time: Duration) -> bool {
+        let mut since = lock(&self.reading_since);
+        let is_stalled = since.is_some_and(|since| since.elapsed() >= time);
+        if is_stalled {
+            *since = Some(Instant::now());
+        }
+        is_stalled
+    }
+
     /// Notifies a serving learner, unless it knows already.
     pub(super) fn announce_pause(&self, pause: WritePause) {
         let mut queue = lock(&self.queue);
@@ -446,6 +459,13 @@ impl PeerLink {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         Ok(queue.window.reserve(&self.socket, wanted))
+    }
+
+    pub(super) fn time_read<T>(&self, read: impl FnOnce() -> T) -> T {
+        *lock(&self.reading_since) = Some(Instant::now());
+        let result = read();
+        *lock(&self.reading_since) = None;
+        result
     }
 
     pub(super) fn image_sent(&self) {

@@ -164,14 +164,14 @@ fn write_run(
     log: &mut LogCursor,
 ) -> io::Result<()> {
     loop {
-        let mut piece = run.take_piece(|zxid| log.read(zxid))?;
+        let mut piece = link.time_read(|| run.take_piece(|zxid| log.read(zxid)))?;
 
         // The piece ends inside the packet of a large transaction.
         if let Some(mut txn) = piece.streamed.take() {
             while txn.left() > 0 {
                 link.loaded(piece.bytes.len());
                 write_paced(link, &piece.bytes, None, PeerLink::bytes_taken, || Ok(()))?;
-                piece.bytes = log.read_slice(&mut txn)?;
+                piece.bytes = link.time_read(|| log.read_slice(&mut txn))?;
             }
         }
 
