@@ -59,6 +59,8 @@ pub(crate) struct CommitWindow {
     lone_latency_ms: usize,
     /// How long the last measured commit took.
     last_commit_ms: Option<usize>,
+    /// The quorum has committed faster than this server's slow disk syncs, so it does not wait for it.
+    outruns_disk: bool,
     /// What recent probes have shown that the quorum commits in time.
     proven: usize,
     proven_until: Millis,
@@ -96,7 +98,7 @@ impl CommitWindow {
             self.lone_latency_ms = self.confirm_latency(start, round);
         }
 
-        let latency_ms = self.latency_ms().max(round.confirmed_sync_ms);
+        let latency_ms = self.latency_ms().max(self.awaited_sync_ms(round));
         let assumed = (latency_ms * BYTES_PER_MS_MAX).saturating_sub(FLOOR_BYTES);
         let capacity = self.capacity.unwrap_or(usize::MAX);
         self.proven.max(assumed.min(capacity))
@@ -106,10 +108,20 @@ impl CommitWindow {
         self.latency_ms.max(self.lone_latency_ms)
     }
 
+    /// The latency of this server's disk, if commits wait for it.
+    fn awaited_sync_ms(&mut self, round: Round) -> usize {
+        let sync_ms = round.confirmed_sync_ms;
+        self.outruns_disk &= sync_ms > 0;
+        if self.outruns_disk { 0 } else { sync_ms }
+    }
+
     /// The latency that this commit shows, if the one before took as long. A single slow commit is a
     /// stall, which says nothing about the next burst.
     fn confirm_latency(&mut self, start: Round, end: Round) -> usize {
-        let previous_ms = self.last_commit_ms.replace(ms_between(start, end));
+        let took_ms = ms_between(start, end);
+        self.outruns_disk |= took_ms < end.confirmed_sync_ms / 2;
+
+        let previous_ms = self.last_commit_ms.replace(took_ms);
         latency_ms_min(start, end).min(previous_ms.unwrap_or(usize::MAX))
     }
 
@@ -297,6 +309,16 @@ mod tests {
         link.round.confirmed_sync_ms = 500;
 
         assert_eq!(link.burst(50_000_000).took_ms, 1400);
+    }
+
+    #[test]
+    fn slow_syncs_that_no_commit_waits_for_leave_the_window_small() {
+        let mut link = Link::new(SLOW, 1);
+        link.round.confirmed_sync_ms = 200;
+        link.burst(300);
+
+        let queue_ms = link.burst(10_000 * SLOW).queue_ms_max;
+        assert!(queue_ms < 2000, "{queue_ms} ms");
     }
 
     #[test]
