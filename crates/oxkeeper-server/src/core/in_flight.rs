@@ -60,12 +60,15 @@ impl InFlight {
 
         disk.extend_to(match backlog_in_time(disk, held.zookeeper_patience) {
             0 => 0,
-            bytes => bytes.min(core.memory.room(Use::Writes).saturating_sub(others as u64)),
+            bytes => {
+                let in_memory = core.memory.room(Use::Writes).saturating_sub(others as u64);
+                bytes.min(in_memory).min(core.space.backlog_max())
+            }
         });
     }
 }
 
-/// How long the disk's queue may be if there is memory for it.
+/// How long the disk's queue may be if there is memory and disk space for it.
 ///
 /// What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and commits. An
 /// Oxkeeper leader leaves it in its log, where a snapshot can replace it.

@@ -65,6 +65,15 @@ impl SpaceState {
         })
     }
 
+    /// How far the disk's queue may be extended. A member must write its queue before it can vote,
+    /// and may be unable to free any space until it has a leader.
+    pub(crate) fn backlog_max(&self) -> u64 {
+        if !self.is_measured.load(Acquire) {
+            return u64::MAX;
+        }
+        self.limit.load(Relaxed).saturating_sub(self.written()) / 2
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.room() == Some(0)
     }
@@ -170,5 +179,24 @@ impl std::fmt::Debug for SpaceState {
         f.debug_struct("SpaceState")
             .field("room", &self.room())
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_may_take_half_of_the_room_that_is_not_written_yet() {
+        let space = SpaceState::default();
+        assert_eq!(space.backlog_max(), u64::MAX);
+
+        space.publish(0, 1000, 5000, None);
+        space.on_queued(600);
+        space.on_written(200);
+        assert_eq!(space.backlog_max(), 400);
+
+        space.publish(200, 0, 5000, None);
+        assert_eq!(space.backlog_max(), 0);
     }
 }
