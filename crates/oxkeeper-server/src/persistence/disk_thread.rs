@@ -348,14 +348,14 @@ impl DiskThread {
             self.persister
                 .may_persist_pieces(self.queue.metadata.written())
         };
-        let pieces = Pieces::of(batch, piece_bytes).filter(|_| !is_low && is_covered());
+        let pieces = Pieces::of(batch, piece_bytes, backlog.shared_bytes_max())
+            .filter(|_| !is_low && is_covered());
 
         let count;
         let (done, start, end) = if let Some(mut pieces) = pieces {
             let persist = || self.persister.persist_pieces(&mut pieces);
             let timed = self.metrics.disk.timed(persist);
             count = pieces.count;
-            backlog.time_pieces(batch[..count].iter().map(bytes).sum(), pieces.write_time);
             timed
         } else {
             count = count_to_fill(batch, piece_bytes);

@@ -1,14 +1,15 @@
 //! Divides a long batch, which would not fit in the log's buffer, into pieces.
 //!
 //! If each piece took a sync, a disk with slow syncs could never catch up. If all shared one, a disk
-//! with little bandwidth would report no progress for long, and count as hung. The pieces that the
-//! device takes within [`WRITE_TIME_MAX`] therefore share a sync.
+//! with little bandwidth would report no progress for long, and count as hung. So as many share a
+//! sync as earlier syncs allow, and fewer if the device has since become slower.
 
 use super::disk_queue::bytes;
+use crate::shared::sync_latency::WRITE_MS_MAX;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::persist::Persist;
 
-const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
+const WRITE_TIME_MAX: Duration = Duration::from_millis(WRITE_MS_MAX);
 
 /// How many requests it takes to reach `bytes_max`, or all of them.
 pub(super) fn count_to_fill(batch: &[Persist], bytes_max: usize) -> usize {
@@ -30,13 +31,12 @@ pub(super) struct Pieces<'a> {
     start: Instant,
     /// How many requests it has yielded.
     pub count: usize,
-    /// How long their writing took.
-    pub write_time: Duration,
 }
 
 impl<'a> Pieces<'a> {
-    /// `None` unless the appends at the start of `batch` exceed one piece.
-    pub(super) fn of(batch: &'a [Persist], piece_bytes: usize) -> Option<Pieces<'a>> {
+    /// `None` unless the appends in the first `bytes_max` of `batch` exceed one piece.
+    pub(super) fn of(batch: &'a [Persist], piece_bytes: usize, bytes_max: usize) -> Option<Self> {
+        let batch = &batch[..count_to_fill(batch, bytes_max)];
         let is_append = |request: &&Persist| matches!(request, Persist::Append { .. });
         let appends = &batch[..batch.iter().take_while(is_append).count()];
 
@@ -45,7 +45,6 @@ impl<'a> Pieces<'a> {
             piece_bytes,
             start: Instant::now(),
             count: 0,
-            write_time: Duration::ZERO,
         })
     }
 }
@@ -54,8 +53,7 @@ impl<'a> Iterator for Pieces<'a> {
     type Item = &'a [Persist];
 
     fn next(&mut self) -> Option<&'a [Persist]> {
-        self.write_time = self.start.elapsed();
-        let is_late = self.count > 0 && self.write_time >= WRITE_TIME_MAX;
+        let is_late = self.count > 0 && self.start.elapsed() >= WRITE_TIME_MAX;
         let rest = &self.appends[self.count..];
         if is_late || rest.is_empty() {
             return None;
@@ -83,18 +81,28 @@ mod tests {
     #[test]
     fn only_the_leading_appends_are_divided() {
         let batch = |count| [appends(count), vec![Persist::RollLog], appends(9)].concat();
-        assert!(Pieces::of(&batch(3), 25).is_none());
+        assert!(Pieces::of(&batch(3), 25, 1000).is_none());
 
         let batch = batch(7);
-        let mut pieces = Pieces::of(&batch, 25).unwrap();
+        let mut pieces = Pieces::of(&batch, 25, 1000).unwrap();
         pieces.start += Duration::from_secs(3600);
         assert_eq!(Vec::from_iter(pieces.map(<[_]>::len)), [3, 3, 1]);
     }
 
     #[test]
+    fn pieces_end_at_the_bytes_that_may_share_a_sync() {
+        let batch = appends(9);
+        assert!(Pieces::of(&batch, 25, 0).is_none());
+
+        let mut pieces = Pieces::of(&batch, 25, 50).unwrap();
+        pieces.start += Duration::from_secs(3600);
+        assert_eq!(Vec::from_iter(pieces.map(<[_]>::len)), [3, 2]);
+    }
+
+    #[test]
     fn a_slow_device_gets_one_piece_per_sync() {
         let batch = appends(7);
-        let mut pieces = Pieces::of(&batch, 25).unwrap();
+        let mut pieces = Pieces::of(&batch, 25, 1000).unwrap();
         pieces.start -= WRITE_TIME_MAX;
 
         assert_eq!(pieces.by_ref().count(), 1);

@@ -1,12 +1,11 @@
 //! The size of the disk's queue, and when it must hold up those who add to it.
 
-use super::sync_latency::{SLOW_MS_MIN, SyncLatency};
+use super::sync_latency::{SLOW_MS_MIN, SyncLatency, WRITE_MS_MAX};
 use super::write_pause::pause_for;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
-use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_storage::log::writer::UNSYNCED_BYTES_MAX;
 use oxkeeper_types::Millis;
@@ -30,7 +29,7 @@ pub struct Backlog {
     pub(crate) confirmed_sync_ms: AtomicUsize,
     /// How long the last sync took, including its writes.
     last_sync_ms: AtomicUsize,
-    /// How fast the device took the last pieces that shared a sync. 0 if that is unknown.
+    /// How fast the disk takes pieces that share a sync. 0 unless its latency calls for that.
     bytes_per_ms: AtomicUsize,
 }
 
@@ -84,14 +83,19 @@ impl Backlog {
         let mut latency = lock(&self.sync_latency);
         let latency_ms = latency.on_sync(bytes as u64, ms);
         self.sync_ms.store(latency_ms as usize, Relaxed);
-        self.confirmed_sync_ms
-            .store(latency.confirmed_ms() as usize, Relaxed);
         self.last_sync_ms.store(ms as usize, Relaxed);
+
+        let (confirmed_ms, bytes_per_ms) = match latency.confirmed_ms() {
+            0 => (0, 0),
+            ms => (ms, latency.next_bytes_max() / WRITE_MS_MAX),
+        };
+        self.confirmed_sync_ms.store(confirmed_ms as usize, Relaxed);
+        self.bytes_per_ms.store(bytes_per_ms as usize, Relaxed);
     }
 
-    pub(crate) fn time_pieces(&self, bytes: usize, time: Duration) {
-        let ms = time.as_millis().max(1) as usize;
-        self.bytes_per_ms.store(bytes / ms, Relaxed);
+    /// How many bytes of pieces may share the next sync.
+    pub(crate) fn shared_bytes_max(&self) -> usize {
+        lock(&self.sync_latency).next_bytes_max() as usize
     }
 
     /// Each piece takes a sync of its own for now.
@@ -110,8 +114,9 @@ impl Backlog {
         self.last_sync_ms.load(Relaxed) as u64 >= SLOW_MS_MIN
     }
 
-    /// The bytes that a piece per sync would log in `time`, if each sync took as long as the last one. A sync
-    /// in progress does not count, because a disk that has stalled is usually fast afterwards.
+    /// The bytes that a piece per sync would log in `time`, if each sync took as long as the last
+    /// one. A sync in progress does not count, because a disk that has stalled is usually fast
+    /// afterwards.
     pub(crate) fn loggable_within(&self, time: Millis) -> u64 {
         let per_sync = self.batch_bytes_max().min(UNSYNCED_BYTES_MAX) as u64;
         let sync_ms = self.last_sync_ms.load(Relaxed).max(1) as u64;
@@ -212,6 +217,23 @@ mod tests {
         assert_eq!(in_5_s(), 20);
         backlog.time_sync(100, 0);
         assert_eq!(in_5_s(), 10_000);
+    }
+
+    #[test]
+    fn only_a_confirmed_latency_allows_a_longer_queue() {
+        for (disk, latency_ms, ms_per_mb, expected_mb) in [
+            ("quick", 1, 1, 0),
+            ("little bandwidth", 0, 100, 0),
+            ("slow syncs", 500, 20, 50),
+            ("more than was tried", 500, 1, 80),
+        ] {
+            let backlog = Backlog::default();
+            for mb in [1, 10] {
+                backlog.time_sync(mb as usize * 1_000_000, latency_ms + mb * ms_per_mb);
+            }
+            let bytes = backlog.writable_within(Millis(1000));
+            assert_eq!(bytes / 1_000_000, expected_mb, "{disk}");
+        }
     }
 
     #[test]

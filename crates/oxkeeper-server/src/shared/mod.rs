@@ -21,7 +21,7 @@ pub mod read_barrier;
 pub mod server_state;
 pub(crate) mod space;
 pub mod state;
-mod sync_latency;
+pub(crate) mod sync_latency;
 pub(crate) mod transfer;
 pub(crate) mod views;
 pub(crate) mod write_pause;

@@ -4,6 +4,12 @@
 /// A quicker sync says nothing about either.
 pub(super) const SLOW_MS_MIN: u64 = 50;
 
+/// By how much its bytes may lengthen a sync.
+pub(crate) const WRITE_MS_MAX: u64 = 1000;
+
+/// A latency that varies can hide the time for the bytes, so the estimate is not stretched further.
+const GROWTH_MAX: u64 = 8;
+
 #[derive(Debug, Default)]
 pub(super) struct SyncLatency {
     /// The bytes and milliseconds of the previous sync.
@@ -42,6 +48,21 @@ impl SyncLatency {
         let is_slow = self.is_confirmed && self.estimate_ms >= SLOW_MS_MIN;
         if is_slow { self.estimate_ms } else { 0 }
     }
+
+    /// The bytes that the next sync may cover. 0 while syncs are too quick to be worth sharing.
+    pub(super) fn next_bytes_max(&self) -> u64 {
+        let (bytes, ms) = self.previous;
+        if ms < SLOW_MS_MIN {
+            return 0;
+        }
+
+        // The time of the writes alone would not show the rate, because a device may take them into
+        // its cache and let the sync pay.
+        let bytes_per_ms = bytes / (ms - self.confirmed_ms()).max(1);
+        let unconfirmed_ms = self.estimate_ms - self.confirmed_ms();
+        let in_time = bytes_per_ms * (unconfirmed_ms + WRITE_MS_MAX);
+        in_time.min(GROWTH_MAX * bytes)
+    }
 }
 
 #[cfg(test)]
@@ -60,6 +81,25 @@ mod tests {
                 [1, 2, 2].map(|mb| latency.on_sync(mb << 20, latency_ms + mb * ms_per_mb));
             assert_eq!(estimates, expected, "{disk}");
             assert_eq!(latency.confirmed_ms(), expected[2], "{disk}");
+        }
+    }
+
+    #[test]
+    fn syncs_grow_only_as_far_as_a_second_of_the_disks_bandwidth() {
+        for (disk, latency_ms, ms_per_mb, expected_mb) in [
+            ("quick", 1, 1, [10, 10, 10, 10]),
+            ("slow syncs", 2000, 1, [14, 112, 896, 1000]),
+            ("little bandwidth", 0, 200, [15, 10, 10, 10]),
+            ("both", 1000, 20, [18, 50, 50, 50]),
+        ] {
+            let mut latency = SyncLatency::default();
+            let mut mb = 10;
+            let sizes = [(); 4].map(|()| {
+                latency.on_sync(mb * 1_000_000, latency_ms + mb * ms_per_mb);
+                mb = (latency.next_bytes_max() / 1_000_000).max(10);
+                mb
+            });
+            assert_eq!(sizes, expected_mb, "{disk}");
         }
     }
 
