@@ -1,5 +1,6 @@
 """Clients leave while their writes wait for a stalled disk. A closeSession behind those writes must take effect."""
 
+import contextlib
 import fcntl
 import termios
 
@@ -63,6 +64,21 @@ def test_a_close_behind_more_than_the_sockets_hold_is_read_at_once(scope):
     stall.stop()
 
     equal(writes_at_release(server), 5 * len(WRITES))
+
+
+def test_a_stall_reads_no_more_small_writes_than_zookeeper(scope):
+    """Each would renew the session, long after its client has frozen."""
+    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
+    client = server.client(timeout_ms=600_000)
+    client.create("/value")
+    before_mib = server.peak_mib()
+    stall = server.stall_disk()
+
+    client.socket.settimeout(3)
+    with contextlib.suppress(TimeoutError):
+        client.send([wire.set_data("/value", bytes(1000))] * 50_000)
+    assert server.peak_mib() < before_mib + 20
+    stall.stop()
 
 
 def test_a_close_takes_effect_without_memory_to_read_ahead(scope):

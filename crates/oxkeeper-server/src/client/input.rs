@@ -157,6 +157,18 @@ impl Input {
         self.level.max(allowed)
     }
 
+    /// How much of the input ahead belongs to the next `count` requests. `None` if it has fewer.
+    pub(super) fn ahead_within(&self, count: usize) -> Option<usize> {
+        let mut rest = self.pending.iter().chain(&self.ahead);
+        let mut bytes = 0;
+        for _ in 0..count {
+            let length = announced_frame(rest.clone())?;
+            rest.nth(length - 1)?;
+            bytes += length;
+        }
+        Some(bytes.saturating_sub(self.pending.len()))
+    }
+
     /// Moves up to `turn_bytes` from the socket into memory, until `bytes_max` are held there.
     pub(super) fn read_ahead(
         &mut self,
@@ -336,6 +348,17 @@ mod tests {
             it.shrink();
             assert_eq!((it.memory(), &it.pending[..]), (expected, next));
         }
+    }
+
+    #[test]
+    fn requests_are_counted_across_both_buffers() {
+        let input = PING.repeat(4);
+        let mut it = Input::default();
+        it.keep(&input[..14]);
+        it.push(&input[14..47]);
+
+        let bytes = [1, 2, 3, 4].map(|count| it.ahead_within(count));
+        assert_eq!(bytes, [Some(0), Some(10), Some(22), None]);
     }
 
     #[test]

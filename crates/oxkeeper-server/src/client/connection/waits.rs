@@ -34,6 +34,10 @@ const OUTPUT_RETRY: Millis = Millis(50);
 /// response to a closeSession.
 const STALL: Millis = Millis(250);
 
+/// ZooKeeper reads this many by default. Each renews its session when its turn comes, so more would
+/// keep the locks of a client that has frozen since.
+const STALL_REQUESTS_MAX: usize = 1000;
+
 /// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
 const SEND_WAKING_BYTES: usize = 2 << 20;
 
@@ -437,7 +441,9 @@ impl Connection {
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
         let periods = (now - blocked_since).0 / wait_max(self.link.timeout()).0.max(1);
-        let at_once = self.input.keep_level(room.saturating_sub(reserved / 2));
+        let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
+        let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
+        let at_once = in_memory.min(in_count.unwrap_or(usize::MAX));
         let wanted = at_once + periods as usize * SEND_WAKING_BYTES;
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
     }
