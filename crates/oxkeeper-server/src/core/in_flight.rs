@@ -58,7 +58,7 @@ impl InFlight {
         self.writes.resize(others + (encoded - reserved));
         self.history.resize(held.history.saturating_sub(encoded));
 
-        disk.extend_to(match backlog_in_time(disk, held.zookeeper_patience) {
+        disk.extend_to(match wanted_backlog(core, disk, held.zookeeper_patience) {
             0 => 0,
             bytes => {
                 let in_memory = core.memory.room(Use::Writes).saturating_sub(others as u64);
@@ -71,11 +71,14 @@ impl InFlight {
 /// How long the disk's queue may be if there is memory and disk space for it.
 ///
 /// What a learner does not read piles up in ZooKeeper's heap, and holds up its PINGs and commits. An
-/// Oxkeeper leader leaves it in its log, where a snapshot can replace it.
+/// Oxkeeper leader leaves it in its log, so that backlog is not worth any memory that clients may need.
 #[inline]
-fn backlog_in_time(disk: &Backlog, zookeeper_patience: Option<Millis>) -> u64 {
+fn wanted_backlog(core: &CoreQueue, disk: &Backlog, zookeeper_patience: Option<Millis>) -> u64 {
     let Some(patience) = zookeeper_patience else {
-        return disk.writable_within(BACKLOG_TIME);
+        return match disk.writable_within(BACKLOG_TIME) {
+            0 => 0,
+            bytes => bytes.min(core.memory.assured_writes()),
+        };
     };
 
     let time = Millis(patience.0 / 2);

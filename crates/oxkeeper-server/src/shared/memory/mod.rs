@@ -316,13 +316,21 @@ impl MemoryState {
         self.limit().map_or(0, |limit| limit.bytes / 64)
     }
 
+    /// The room that writes have even when the data has used up its budget.
+    pub(crate) fn assured_writes(&self) -> u64 {
+        self.limit().map_or(u64::MAX, |limit| {
+            limit.pool().saturating_sub(limit.budget()) / 2
+        })
+    }
+
     /// For watches and connections. A tree that has outgrown the budget does not take their
     /// reserve.
+    ///
+    /// A ZooKeeper leader's backlog borrows from the budget, and cannot be evicted.
     fn clients_max(&self, limit: MemoryLimit) -> u64 {
-        limit
-            .budget()
-            .saturating_sub(self.ledger.balance(Account::Tree))
-            + limit.client_reserve()
+        let borrowed = (self.ledger.used_by(Use::Writes)).saturating_sub(self.assured_writes());
+        let taken = self.ledger.balance(Account::Tree) + borrowed;
+        limit.budget().saturating_sub(taken) + limit.client_reserve()
     }
 
     pub(crate) fn watches_max(&self) -> Option<u64> {
@@ -626,6 +634,20 @@ mod tests {
             let total: u64 = Use::ALL.map(|by| memory.ledger.used_by(by)).iter().sum();
             assert!(total + BASE_BYTES <= LIMIT.bytes, "order {order}: {total}");
         }
+    }
+
+    #[test]
+    fn watches_do_not_grow_into_the_memory_of_waiting_writes() {
+        let memory = MemoryState::default();
+        memory.set_limit(LIMIT, 1 << 20);
+        let idle = memory.watches_max().unwrap();
+
+        memory.ledger.set(Account::Writes, WINDOW_BYTES_MAX as u64);
+        assert_eq!(memory.watches_max(), Some(idle));
+
+        let writes = memory.room(Use::Writes);
+        memory.ledger.set(Account::Writes, writes);
+        assert!(writes + memory.watches_max().unwrap() <= LIMIT.pool());
     }
 
     #[test]
