@@ -223,6 +223,25 @@ def test_on_an_observer_whose_master_cannot_read_its_log(scope, kind):
     check_session_survives_stalled_reads(master, observer, leader)
 
 
+def test_a_dead_client_of_a_follower_expires_although_its_leader_cannot_read_its_log(scope):
+    follower, _, leader = start(scope, "ooo")
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+    owner = follower.client(timeout_ms=2 * TIMEOUT_S * 1000)
+    owner.create("/lock", ephemeral=True)
+    reader = follower.client(timeout_ms=600_000)
+
+    with leader.stalled_reads():
+        follower.freeze()
+        writer.pipeline([wire.set_data("/value", bytes(100_000))] * 300)
+        writer.create("/last")
+        follower.process.send_signal(signal.SIGCONT)
+        owner.drop()
+
+        wait("the lock to go", lambda: not writer.exists("/lock"))
+        assert not reader.exists("/last"), "the stalled read should have held up the link"
+
+
 def test_on_a_zookeeper_follower_whose_leader_cannot_read_its_log(scope):
     zookeeper, _, leader = start(scope, "joo")
     check_session_survives_stalled_reads(leader, zookeeper, leader)

@@ -29,6 +29,10 @@ impl Clients {
     /// Renews the sessions of a learner that cannot report them, because it gets no PING.
     pub(crate) fn touch_sessions_of(&mut self, cx: &Step, link: LinkId) {
         for (session, timeout) in cx.tree.sessions().iter() {
+            if self.sessions.is_reported(session) {
+                continue;
+            }
+
             let speaker = self.sessions.open(session).and_then(|live| live.speaker);
             if self.is_primary() && speaker == Some(Speaker::Learner(link)) {
                 self.touch(session, cx.now);

@@ -90,6 +90,10 @@ impl Holders {
         }
     }
 
+    pub(crate) fn has_activity(&self, session: SessionId) -> bool {
+        (self.holders.values()).any(|holder| holder.sessions.contains_key(&session))
+    }
+
     pub(crate) fn release(&mut self, id: HolderId) {
         self.holders.remove(&id);
     }

@@ -33,6 +33,8 @@ pub struct PeerShared {
     links_made: AtomicU64,
     /// How far a learner may lag and still serve clients: `syncLimit`.
     pub(crate) lag_limit: Duration,
+    /// Half a tick.
+    pub(crate) ping_interval: Duration,
     /// When this server began to lag after a snapshot, unless it has warned of that.
     pub(super) snapshot_lag_since: Mutex<Option<Instant>>,
     /// The size of the snapshots that are being sent from temporary files.
@@ -105,6 +107,7 @@ impl PeerShared {
             tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
             lag_limit: Duration::MAX,
+            ping_interval: Duration::MAX,
             snapshot_lag_since: Mutex::default(),
             spooled_bytes: AtomicU64::new(0),
             has_flow_news: AtomicBool::new(false),

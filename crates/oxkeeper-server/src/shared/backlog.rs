@@ -6,6 +6,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_storage::log::writer::UNSYNCED_BYTES_MAX;
 use oxkeeper_types::Millis;
@@ -27,6 +28,8 @@ pub struct Backlog {
     /// Its last estimate.
     pub(crate) sync_ms: AtomicUsize,
     pub(crate) confirmed_sync_ms: AtomicUsize,
+    /// `syncLimit`, after which the disk counts as hung.
+    sync_limit_ms: AtomicUsize,
     /// How long the last sync took, including its writes.
     last_sync_ms: AtomicUsize,
     /// How fast the disk takes pieces that share a sync. 0 unless its latency calls for that.
@@ -44,6 +47,7 @@ impl Default for Backlog {
             sync_latency: Mutex::default(),
             sync_ms: AtomicUsize::new(0),
             confirmed_sync_ms: AtomicUsize::new(0),
+            sync_limit_ms: AtomicUsize::new(usize::MAX),
             last_sync_ms: AtomicUsize::new(0),
             bytes_per_ms: AtomicUsize::new(0),
         }
@@ -87,7 +91,10 @@ impl Backlog {
 
         let (confirmed_ms, bytes_per_ms) = match latency.confirmed_ms() {
             0 => (0, 0),
-            ms => (ms, latency.next_bytes_max() / WRITE_MS_MAX),
+            ms => (
+                ms,
+                latency.next_bytes_max(self.sync_limit_ms()) / WRITE_MS_MAX,
+            ),
         };
         self.confirmed_sync_ms.store(confirmed_ms as usize, Relaxed);
         self.bytes_per_ms.store(bytes_per_ms as usize, Relaxed);
@@ -95,7 +102,16 @@ impl Backlog {
 
     /// How many bytes of pieces may share the next sync.
     pub(crate) fn shared_bytes_max(&self) -> usize {
-        lock(&self.sync_latency).next_bytes_max() as usize
+        lock(&self.sync_latency).next_bytes_max(self.sync_limit_ms()) as usize
+    }
+
+    fn sync_limit_ms(&self) -> u64 {
+        self.sync_limit_ms.load(Relaxed) as u64
+    }
+
+    pub(crate) fn set_sync_limit(&self, limit: Duration) {
+        let ms = usize::try_from(limit.as_millis()).unwrap_or(usize::MAX);
+        self.sync_limit_ms.store(ms, Relaxed);
     }
 
     /// Each piece takes a sync of its own for now.
@@ -228,7 +244,7 @@ mod tests {
             ("more than was tried", 500, 1, 80),
         ] {
             let backlog = Backlog::default();
-            for mb in [1, 10] {
+            for mb in [1, 5, 10] {
                 backlog.time_sync(mb as usize * 1_000_000, latency_ms + mb * ms_per_mb);
             }
             let bytes = backlog.writable_within(Millis(1000));

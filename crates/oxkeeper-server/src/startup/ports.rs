@@ -317,6 +317,8 @@ fn configure_peers(peers: &mut PeerShared, config: &Configuration) {
     if let Some(ensemble) = &config.ensemble {
         let tick = Duration::from_millis(config.sessions.tick_time_ms.into());
         peers.lag_limit = tick * ensemble.sync_limit_ticks;
+        peers.ping_interval = tick / 2;
+        peers.server.history.backlog.set_sync_limit(peers.lag_limit);
         peers.observer_port = ensemble.observer_master_port;
         peers.oracle_path.clone_from(&config.oracle_path);
     }

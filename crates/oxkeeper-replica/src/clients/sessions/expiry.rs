@@ -47,6 +47,11 @@ impl Sessions {
         }
     }
 
+    /// On the leader: whether a learner reports the session for a lease, which needs no PING.
+    pub(crate) fn is_reported(&self, session: SessionId) -> bool {
+        (self.holders.as_ref()).is_some_and(|holders| holders.has_activity(session))
+    }
+
     /// On the leader: a learner has stopped cleanly, so it delays no expiry.
     pub(crate) fn release_holder(&mut self, holder: HolderId) {
         if let Some(holders) = &mut self.holders {

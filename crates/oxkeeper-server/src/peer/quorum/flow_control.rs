@@ -15,7 +15,6 @@ use crate::shared::memory::Use;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
-use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::Event;
@@ -27,9 +26,6 @@ const REVIEW_INTERVAL: Millis = Millis(20);
 /// Writes resume for at least this long, or this server's clients would take all the room before
 /// those of its learners.
 const RESUME_MIN: Millis = Millis(5);
-
-/// A read of the log that takes this long is stalled. The flush of each PING notices that.
-const READ_STALL: Duration = Duration::from_millis(100);
 
 /// ZooKeeper's `globalOutstandingLimit` bounds the memory of smaller requests.
 const HARMLESS_REQUEST_BYTES: usize = 1024;
@@ -74,7 +70,9 @@ impl FlowControl {
             // A backup or a trial has no clients to send away.
             if directory.members.contains_key(&link.server()) {
                 replace_backlog_with_snapshot(shared, link);
-                if link.take_read_stall(READ_STALL) {
+
+                // Renewing keeps dead sessions too, so reads that are merely slow must not count.
+                if link.take_read_stall(shared.ping_interval) {
                     shared.core.enqueue(Event::PingsHeldUp { link: link.id });
                 }
 
