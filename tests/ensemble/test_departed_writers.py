@@ -60,15 +60,16 @@ def test_a_close_behind_waiting_writes_takes_effect(scope):
 
 def test_a_close_behind_more_than_the_sockets_hold_is_read_at_once(scope):
     """With this timeout, a server that only kept the send moving would read nothing for 100 s."""
-    server, stall = leave_in_a_stall(scope, [*WRITES * 5, CLOSE], timeout_ms=600_000)
+    server, stall = leave_in_a_stall(scope, [*WRITES * 4, CLOSE], timeout_ms=600_000)
     stall.stop()
 
-    equal(writes_at_release(server), 5 * len(WRITES))
+    equal(writes_at_release(server), 4 * len(WRITES))
 
 
-def test_a_stall_reads_no_more_small_writes_than_zookeeper(scope):
-    """Each would renew the session, long after its client has frozen."""
-    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
+@pytest.mark.parametrize(("value_bytes", "growth_mib"), [(1000, 20), (500_000, 60)])
+def test_a_stall_reads_only_a_part_of_a_long_pipeline(scope, value_bytes, growth_mib):
+    """Each of its requests would renew the session, long after the client has frozen."""
+    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=8192).start()
     client = server.client(timeout_ms=600_000)
     client.create("/value")
     before_mib = server.peak_mib()
@@ -76,8 +77,8 @@ def test_a_stall_reads_no_more_small_writes_than_zookeeper(scope):
 
     client.socket.settimeout(3)
     with contextlib.suppress(TimeoutError):
-        client.send([wire.set_data("/value", bytes(1000))] * 50_000)
-    assert server.peak_mib() < before_mib + 20
+        client.send([wire.set_data("/value", bytes(value_bytes))] * (150_000_000 // value_bytes))
+    assert server.peak_mib() < before_mib + growth_mib
     stall.stop()
 
 

@@ -15,6 +15,7 @@ use crate::observability::metrics::bump;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::Class;
 use crate::shared::connection::restriction::Restriction;
+use crate::shared::memory::WINDOW_BYTES_MAX;
 use crate::util::clock::to_millis;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_proto::client::XID_PING;
@@ -34,9 +35,10 @@ const OUTPUT_RETRY: Millis = Millis(50);
 /// response to a closeSession.
 const STALL: Millis = Millis(250);
 
-/// ZooKeeper reads this many by default. Each renews its session when its turn comes, so more would
-/// keep the locks of a client that has frozen since.
+/// ZooKeeper reads this many requests by default. Each renews its session when its turn comes, so
+/// more of them, or more bytes than one window, would keep the locks of a client that has frozen.
 const STALL_REQUESTS_MAX: usize = 1000;
+const STALL_BYTES_MAX: usize = WINDOW_BYTES_MAX;
 
 /// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
 const SEND_WAKING_BYTES: usize = 2 << 20;
@@ -443,7 +445,9 @@ impl Connection {
         let periods = (now - blocked_since).0 / wait_max(self.link.timeout()).0.max(1);
         let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
         let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
-        let at_once = in_memory.min(in_count.unwrap_or(usize::MAX));
+        let at_once = in_memory
+            .min(in_count.unwrap_or(usize::MAX))
+            .min(STALL_BYTES_MAX);
         let wanted = at_once + periods as usize * SEND_WAKING_BYTES;
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
     }
