@@ -28,7 +28,7 @@ pub const FLOORS: &[Floor] = &[
     floor("before DIFF", 10_000, "learners were sent what they lacked"),
     floor(
         "before a piece of a long batch",
-        1000,
+        50,
         "pieces of long batches shared a sync",
     ),
     floor(

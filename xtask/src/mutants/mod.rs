@@ -144,6 +144,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "cut-not-synced",
             "foreign-log-read",
             "half-replaced-files-count",
+            "pieces-not-synced",
             "snapshot-before-the-cut",
             "starts-without-its-logs",
             "torn-sector-is-damage",
