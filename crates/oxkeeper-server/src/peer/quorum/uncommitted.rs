@@ -10,6 +10,9 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Zxid;
 use std::collections::VecDeque;
 
+/// Such a burst often follows a stall of the disk, whose freed queue is partly still resident.
+const EARLIER_BYTES: u64 = 8 << 20;
+
 #[derive(Default)]
 pub(super) struct Uncommitted {
     /// With the memory that each takes, oldest first.
@@ -26,7 +29,7 @@ impl Uncommitted {
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
 
-                self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
+                self.bytes as u64 <= memory.catch_up_max(memory.used(), EARLIER_BYTES)
                     || self.is_mostly_one_proposal(memory)
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
@@ -76,8 +79,8 @@ mod tests {
 
     #[test]
     fn only_proposals_without_a_commit_count() {
-        assert!(admits_all(&[1 << 20; 200], 45));
-        assert!(!admits_all(&[1 << 20; 200], 50));
+        assert!(admits_all(&[1 << 20; 200], 37));
+        assert!(!admits_all(&[1 << 20; 200], 42));
     }
 
     #[test]
