@@ -66,7 +66,7 @@ def test_a_close_behind_more_than_the_sockets_hold_is_read_at_once(scope):
     equal(writes_at_release(server), 4 * len(WRITES))
 
 
-@pytest.mark.parametrize(("value_bytes", "growth_mib"), [(1000, 20), (500_000, 60)])
+@pytest.mark.parametrize(("value_bytes", "growth_mib"), [(1000, 20), (500_000, 110)])
 def test_a_stall_reads_only_a_part_of_a_long_pipeline(scope, value_bytes, growth_mib):
     """Each of its requests would renew the session, long after the client has frozen."""
     [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=8192).start()
