@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import select
 import signal
 import socket
 
@@ -325,3 +326,14 @@ def test_an_election_does_not_wait_for_flush_delay(scope):
     client.drop()
 
     wait("a new leader", lambda: any(server.leads() for server in followers))
+
+
+@pytest.mark.parametrize("index", [0, 2], ids=["follower", "leader"])
+def test_the_silent_connection_of_a_session_that_has_moved_is_closed(scope, index):
+    servers = Cluster(scope).configure("ooo", "nio.sessionlessCnxnTimeout=3000").start()
+    old = servers[index].client(timeout_ms=10_000)
+    new = servers[1].client(resume=old, timeout_ms=10_000)
+
+    wait("the old connection to close", lambda: new.exists("/") and select.select([old.socket], [], [], 0)[0])
+    assert old.socket.recv(1) == b""
+    assert new.exists("/")

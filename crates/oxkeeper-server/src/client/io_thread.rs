@@ -600,7 +600,7 @@ impl IoThread {
     }
 
     /// Closes connections that have not sent a connect request, authenticated or read their final
-    /// output in time, and those that work in one direction only.
+    /// output in time, and those that are abandoned or work in one direction only.
     fn sweep(&mut self, now: Millis) {
         let silent = self
             .connections
@@ -619,6 +619,7 @@ impl IoThread {
                     .is_some_and(|since| now - since > timeout)
                     || c.is_login_overdue(&self.port, now)
                     || c.is_one_way(now)
+                    || c.is_abandoned(now, timeout)
             })
             .map(|(slot, _)| slot)
             .collect();
@@ -628,11 +629,14 @@ impl IoThread {
             if connection.is_login_overdue(&self.port, now) {
                 connection.log_close("the client did not authenticate in time");
             } else if connection.has_session() && !connection.is_closing() {
-                connection.drop_backlog();
-                connection.log_close(
+                let reason = if connection.is_one_way(now) {
                     "the client has sent nothing for almost its session timeout, and does not \
-                     acknowledge packets",
-                );
+                     acknowledge packets"
+                } else {
+                    "the client has sent nothing for longer than its session timeout"
+                };
+                connection.drop_backlog();
+                connection.log_close(reason);
             } else if !connection.is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
                 connection.log_close("no connect request in time (nio.sessionlessCnxnTimeout)");

@@ -35,6 +35,17 @@ impl Connection {
             && self.output.sender.socket.is_retransmitting()
     }
 
+    /// Whether the client has neither sent nor awaited anything for `grace` beyond its timeout. Its
+    /// session then lives on another server, and no expiry will close this connection.
+    pub(in crate::client) fn is_abandoned(&self, now: Millis, grace: Millis) -> bool {
+        let sender = &self.output.sender;
+        self.silent_at().is_some()
+            && now - self.activity.reported_at > self.link.timeout() + grace
+            && sender.order.oldest_since().is_none()
+            && !self.input.has_whole_request()
+            && self.input.unread(&sender.socket) + sender.socket.arrived() == 0
+    }
+
     /// Renews the session if the client was active in a turn that began with `unsent_bytes` of
     /// output.
     #[inline]
