@@ -3,13 +3,14 @@
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::Backlog;
 use crate::shared::memory::{Account, MemoryState, Reservation, Use};
+use crate::shared::sync_latency::WRITE_MS_MAX;
 use crate::shared::write_queue::{CommitWindow, Round};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::Footprint;
 use oxkeeper_types::Millis;
 
-/// An election waits until the disk has written its queue.
-const BACKLOG_TIME: Millis = Millis(1000);
+/// An election waits until the disk has written its queue, so that should take one sync.
+const BACKLOG_TIME: Millis = Millis(WRITE_MS_MAX as i64);
 
 pub(super) struct InFlight {
     writes: Reservation,

@@ -89,14 +89,13 @@ impl Backlog {
         self.sync_ms.store(latency_ms as usize, Relaxed);
         self.last_sync_ms.store(ms as usize, Relaxed);
 
-        let (confirmed_ms, bytes_per_ms) = match latency.confirmed_ms() {
-            0 => (0, 0),
-            ms => (
-                ms,
-                latency.next_bytes_max(self.sync_limit_ms()) / WRITE_MS_MAX,
-            ),
-        };
+        let confirmed_ms = latency.confirmed_ms();
         self.confirmed_sync_ms.store(confirmed_ms as usize, Relaxed);
+
+        let bytes_per_ms = match confirmed_ms {
+            0 => 0,
+            _ => latency.next_bytes_max(self.sync_limit_ms()) / WRITE_MS_MAX,
+        };
         self.bytes_per_ms.store(bytes_per_ms as usize, Relaxed);
     }
 

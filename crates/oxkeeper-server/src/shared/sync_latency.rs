@@ -1,5 +1,6 @@
 //! Estimates the part of a sync's time that does not depend on its size. Larger batches raise the
 //! rate of a disk with a high latency, but only lengthen the queue of one with little bandwidth.
+//! The estimate therefore also decides how many bytes the next sync may cover.
 
 /// A quicker sync says nothing about either.
 pub(super) const SLOW_MS_MIN: u64 = 50;
@@ -32,7 +33,6 @@ impl SyncLatency {
         let extra_bytes = large_bytes - small_bytes;
 
         let estimate_ms = if previous.1 < SLOW_MS_MIN {
-            self.pairs = 0;
             ms
         } else if extra_bytes > small_bytes / 4 {
             self.pairs = self.pairs.saturating_add(1);

@@ -41,7 +41,7 @@ impl Connection {
         let sender = &self.output.sender;
         self.silent_at().is_some()
             && now - self.activity.reported_at > self.link.timeout() + grace
-            && sender.order.oldest_since().is_none()
+            && sender.order.outstanding() == 0
             && !self.input.has_whole_request()
             && self.input.unread(&sender.socket) + sender.socket.arrived() == 0
     }

@@ -326,7 +326,7 @@ impl MemoryState {
     /// For watches and connections. A tree that has outgrown the budget does not take their
     /// reserve.
     ///
-    /// A ZooKeeper leader's backlog borrows from the budget, and cannot be evicted.
+    /// Writes beyond their assured room borrow from the budget, and cannot be evicted.
     fn clients_max(&self, limit: MemoryLimit) -> u64 {
         let borrowed = (self.ledger.used_by(Use::Writes)).saturating_sub(self.assured_writes());
         let taken = self.ledger.balance(Account::Tree) + borrowed;
