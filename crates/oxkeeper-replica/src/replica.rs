@@ -385,7 +385,9 @@ impl Replica {
                 service.snapshots.release(image);
                 ensemble.on_image_sent(cx, service, image);
             }
-            (Event::PingsHeldUp { link }, Some(_)) => service.clients.touch_sessions_of(cx, link),
+            (Event::PingsHeldUp { link }, Some(ensemble)) => {
+                ensemble.on_pings_held_up(cx, service, link)
+            }
             (Event::DropTree, Some(ensemble)) => ensemble.on_drop_tree(),
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (

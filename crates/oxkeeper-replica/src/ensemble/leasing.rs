@@ -210,6 +210,15 @@ impl Ensemble {
         }
     }
 
+    /// An observer that sends reports through this master needs no PING to renew its sessions.
+    pub(crate) fn on_pings_held_up(&self, cx: &Step, service: &mut Service, link: LinkId) {
+        let sends_reports = matches!(self.lease_role, LeaseRole::Reporter(_))
+            && self.consensus.supports(link, SESSION_LEASES);
+        if !sends_reports {
+            service.clients.touch_sessions_of(cx, link);
+        }
+    }
+
     /// Handles a message from a quorum link. An observer master relays its observers' unchanged.
     pub(super) fn on_session_lease_message(
         &mut self,
