@@ -81,6 +81,39 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
     client.create("/own", "x" * 100_000)
 
 
+@pytest.mark.needs("strace")
+@pytest.mark.parametrize("own_writes", [0, 1], ids=["alone", "behind_a_write"])
+def test_watches_wait_for_the_memory_of_a_stalled_followers_backlog(scope, own_writes):
+    follower, _, leader = start(scope, "ooj", "admin.enableServer=true", limit_mib=256)
+    watcher, writer = (server.client(timeout_ms=600_000) for server in (follower, leader))
+    writer.create("/value")
+
+    stall = follower.stall_disk()
+    for _ in range(850):
+        writer.call(wire.set_data("/value", bytes(100_000)))
+    writer.create("/last")
+    wait("the last write to arrive", lambda: watcher.exists("/last"))
+
+    def set_watches():
+        """They take 120 MB, which fit only without the backlog."""
+        for batch in range(80):
+            watches = [wire.operation(3, f"/{batch}-{n}" + "x" * 20_000, b"\1") for n in range(50)]
+            results = watcher.run([wire.set_data("/value", b"")] * own_writes + watches)
+            equal(results[own_writes:], [wire.NO_NODE] * len(watches))
+
+    def has_waited():
+        """The watcher's own write may find the disk's queue full first."""
+        waits = follower.request("/metrics").by_label("oxkeeper_request_waits_total")
+        return waits["buffers"] + waits["window"]
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        watching = pool.submit(set_watches)
+        wait("a watch to wait", lambda: watching.done() or has_waited())
+        stall.stop()
+        watching.result()
+    assert has_waited()
+
+
 @pytest.mark.parametrize(("value_bytes", "writes", "batch_max"), [(100_000, 300, 50), (10, 5000, 1000)])
 def test_a_slow_sync_covers_more_than_the_logs_buffer_or_max_batch_size(scope, value_bytes, writes, batch_max):
     follower, _, leader = start(scope, "ooj", limit_mib=128)
@@ -216,30 +249,41 @@ def check_session_survives_stalled_reads(sender, learner, leader):
     wait("the backlog to arrive", lambda: owner.exists("/last"))
 
 
-@pytest.mark.parametrize("kind", ["o", pytest.param("j", marks=pytest.mark.full)])
-def test_on_an_observer_whose_master_cannot_read_its_log(scope, kind):
-    *followers, leader, observer = start(scope, "ooj", "observerMasterPort=2191", observers=1, observer_kind=kind, own_hosts=True)
+@pytest.mark.parametrize(("layout", "kind"), [("ooj", "o"), ("ooo", "o"), pytest.param("ooj", "j", marks=pytest.mark.full)])
+def test_on_an_observer_whose_master_cannot_read_its_log(scope, layout, kind):
+    *followers, leader, observer = start(scope, layout, "observerMasterPort=2191", observers=1, observer_kind=kind, own_hosts=True)
     [master] = [follower for follower in followers if follower.mntr("synced_observers")]
     check_session_survives_stalled_reads(master, observer, leader)
 
 
-def test_a_dead_client_of_a_follower_expires_although_its_leader_cannot_read_its_log(scope):
-    follower, _, leader = start(scope, "ooo")
+def check_dead_client_expires_despite_stalled_reads(sender, learner, leader):
     writer = leader.client(timeout_ms=600_000)
     writer.create("/value")
-    owner = follower.client(timeout_ms=2 * TIMEOUT_S * 1000)
+    owner = learner.client(timeout_ms=2 * TIMEOUT_S * 1000)
     owner.create("/lock", ephemeral=True)
-    reader = follower.client(timeout_ms=600_000)
+    reader = learner.client(timeout_ms=600_000)
 
-    with leader.stalled_reads():
-        follower.freeze()
+    with sender.stalled_reads():
+        learner.freeze()
         writer.pipeline([wire.set_data("/value", bytes(100_000))] * 300)
         writer.create("/last")
-        follower.process.send_signal(signal.SIGCONT)
+        learner.process.send_signal(signal.SIGCONT)
+        assert owner.exists("/lock")
         owner.drop()
 
         wait("the lock to go", lambda: not writer.exists("/lock"))
         assert not reader.exists("/last"), "the stalled read should have held up the link"
+
+
+def test_a_dead_client_of_a_follower_expires_although_its_leader_cannot_read_its_log(scope):
+    follower, _, leader = start(scope, "ooo")
+    check_dead_client_expires_despite_stalled_reads(leader, follower, leader)
+
+
+def test_a_dead_client_of_an_observer_expires_although_its_master_cannot_read_its_log(scope):
+    *followers, leader, observer = start(scope, "ooo", "observerMasterPort=2191", observers=1, observer_kind="o", own_hosts=True)
+    [master] = [follower for follower in followers if follower.mntr("synced_observers")]
+    check_dead_client_expires_despite_stalled_reads(master, observer, leader)
 
 
 def test_on_a_zookeeper_follower_whose_leader_cannot_read_its_log(scope):

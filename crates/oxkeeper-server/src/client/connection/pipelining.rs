@@ -9,6 +9,7 @@ use crate::client::end::Stop;
 use crate::client::gate::Demand;
 use crate::client::port::ClientPort;
 use crate::client::protocol::Request;
+use crate::client::restore::is_restore;
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::InCore;
@@ -46,8 +47,10 @@ impl Connection {
             ..
         } = request;
 
-        let is_possible =
-            port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
+        // The core could not wait for a watch's room.
+        let is_possible = port.pipelines_reads.load(Relaxed)
+            && port.serving.role() != Mode::ReadOnly
+            && !(port.core.memory.do_writes_crowd_watches() && may_set_watch(op, body));
         // Keeper's flags change how later requests are decoded.
         if !is_possible
             || frame_bytes > port.turn_work_max
@@ -117,4 +120,9 @@ impl Connection {
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         Ok(())
     }
+}
+
+/// The flag ends the requests that have one.
+fn may_set_watch(op: OpCode, body: &[u8]) -> bool {
+    op == OpCode::AddWatch || is_restore(op) || body.last().is_some_and(|flag| *flag != 0)
 }

@@ -121,6 +121,9 @@ impl Connection {
             self.admit_restore(port, state, request, pass)?;
         }
 
+        // Read first, because a denial may come from a limit that has risen since.
+        let is_crowded = port.core.memory.do_writes_crowd_watches();
+
         let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
         let spliced_before = self.output.sender.splices.bytes();
@@ -155,6 +158,14 @@ impl Connection {
             self.output.sender.splices.truncate(start);
             watch.take_back(self.link.conn);
             return Err(stop);
+        }
+
+        if is_crowded
+            && served.is_some_and(|(done, _)| is_watch_denied(done))
+            && self.flow.waited(pass.now) < wait_max(self.link.timeout())
+        {
+            out.truncate(start);
+            return Err(Wait::Buffers.into());
         }
 
         self.reads.client_zxid.on_request(op);

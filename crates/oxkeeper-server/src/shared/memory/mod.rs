@@ -13,7 +13,7 @@ pub(crate) use ledger::{Account, Ledger, Reservation, Use};
 use super::held_buffers::HeldBuffers;
 use super::write_pause::SharedPause;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
@@ -150,6 +150,7 @@ pub(crate) struct MemoryState {
     leader_cut: AtomicUsize,
     /// The same for [`SMALL_OUTPUT_BYTES`].
     unmeasured_cut: AtomicUsize,
+    do_writes_crowd_watches: AtomicBool,
     /// What the snapshots in progress ask of writers. The core sets it.
     pub snapshot_pause: SharedPause,
     pub fixed_shares: OnceLock<FixedShares>,
@@ -220,6 +221,16 @@ impl MemoryState {
 
         let cut = SMALL_OUTPUT_BYTES.saturating_sub(self.connection_share());
         self.unmeasured_cut.store(cut, Relaxed);
+
+        let are_crowded =
+            self.borrowed() > 0 && self.watches_max().is_some_and(|max| watches > max / 2);
+        self.do_writes_crowd_watches.store(are_crowded, Relaxed);
+    }
+
+    /// Whether the next watch may lack room only until the disk has logged its queue.
+    #[inline]
+    pub(crate) fn do_writes_crowd_watches(&self) -> bool {
+        self.do_writes_crowd_watches.load(Relaxed)
     }
 
     /// The bytes that this server's clients may have in flight.
@@ -323,13 +334,16 @@ impl MemoryState {
         })
     }
 
+    /// Writes beyond their assured room borrow from the budget, and cannot be evicted.
+    fn borrowed(&self) -> u64 {
+        let writes = self.ledger.used_by(Use::Writes);
+        writes.saturating_sub(self.assured_writes())
+    }
+
     /// For watches and connections. A tree that has outgrown the budget does not take their
     /// reserve.
-    ///
-    /// Writes beyond their assured room borrow from the budget, and cannot be evicted.
     fn clients_max(&self, limit: MemoryLimit) -> u64 {
-        let borrowed = (self.ledger.used_by(Use::Writes)).saturating_sub(self.assured_writes());
-        let taken = self.ledger.balance(Account::Tree) + borrowed;
+        let taken = self.ledger.balance(Account::Tree) + self.borrowed();
         limit.budget().saturating_sub(taken) + limit.client_reserve()
     }
 
@@ -648,6 +662,22 @@ mod tests {
         let writes = memory.room(Use::Writes);
         memory.ledger.set(Account::Writes, writes);
         assert!(writes + memory.watches_max().unwrap() <= LIMIT.pool());
+    }
+
+    #[test]
+    fn only_borrowing_writes_crowd_watches_and_only_near_their_limit() {
+        let memory = MemoryState::default();
+        memory.set_limit(LIMIT, 1 << 20);
+        let are_crowded = |writes, watches| {
+            memory.ledger.set(Account::Writes, writes);
+            memory.publish(Memory::default(), watches);
+            memory.do_writes_crowd_watches()
+        };
+
+        let half = LIMIT.budget() / 2;
+        assert!(are_crowded(half, half));
+        assert!(!are_crowded(half, 1 << 20));
+        assert!(!are_crowded(memory.assured_writes(), LIMIT.budget()));
     }
 
     #[test]
