@@ -337,3 +337,15 @@ def test_the_silent_connection_of_a_session_that_has_moved_is_closed(scope, inde
     wait("the old connection to close", lambda: new.exists("/") and select.select([old.socket], [], [], 0)[0])
     assert old.socket.recv(1) == b""
     assert new.exists("/")
+
+
+def test_unread_responses_do_not_keep_the_connection_of_a_session_that_has_moved(scope):
+    _, follower, leader = Cluster(scope).configure("ooo", "nio.sessionlessCnxnTimeout=3000").start()
+    old = leader.client(timeout_ms=10_000)
+    old.create("/value", "x" * 500_000)
+    old.send([wire.get_data("/value")] * 100)
+    new = follower.client(resume=old, timeout_ms=10_000)
+
+    address = f":{old.socket.getsockname()[1]}["
+    assert address in leader.query("cons")
+    wait("the old connection to close", lambda: new.exists("/") and address not in leader.query("cons"))

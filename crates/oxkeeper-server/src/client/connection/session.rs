@@ -3,6 +3,7 @@
 use super::Connection;
 use crate::client::port::ClientPort;
 use crate::client::scratch::Buffers;
+use crate::observability::metrics::wait::Wait;
 use oxkeeper_types::Millis;
 
 impl Connection {
@@ -39,11 +40,16 @@ impl Connection {
     /// session then lives on another server, and no expiry will close this connection.
     pub(in crate::client) fn is_abandoned(&self, now: Millis, grace: Millis) -> bool {
         let sender = &self.output.sender;
+        let has_input = || {
+            self.input.has_whole_request()
+                || self.input.unread(&sender.socket) + sender.socket.arrived() > 0
+        };
+
+        // Requests behind unread output wait for the client, not for this server.
         self.silent_at().is_some()
             && now - self.activity.reported_at > self.link.timeout() + grace
             && sender.order.outstanding() == 0
-            && !self.input.has_whole_request()
-            && self.input.unread(&sender.socket) + sender.socket.arrived() == 0
+            && (self.flow.reason() == Some(Wait::Output) || !has_input())
     }
 
     /// Renews the session if the client was active in a turn that began with `unsent_bytes` of
