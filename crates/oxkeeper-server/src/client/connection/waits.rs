@@ -43,6 +43,9 @@ const STALL_BYTES_MAX: usize = WINDOW_BYTES_MAX;
 /// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
 const SEND_WAKING_BYTES: usize = 2 << 20;
 
+/// More than a connect string is likely to list.
+const SERVERS_MAX: i64 = 12;
+
 /// The queue wakes a write when it may proceed. Until then, its turns only renew the session and
 /// notice the throttle's deadlines.
 const QUEUE_RETRY: Millis = Millis(100);
@@ -442,7 +445,7 @@ impl Connection {
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
-        let periods = (now - blocked_since).0 / wait_max(self.link.timeout()).0.max(1);
+        let periods = (now - blocked_since).0 / (self.link.timeout().0 / SERVERS_MAX).max(1);
         let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
         let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
         let at_once = in_memory
