@@ -12,7 +12,7 @@ import threading
 import pytest
 
 from harness import wire
-from harness.checks import equal, note_metric, wait
+from harness.checks import equal, is_refused, note_metric, wait
 from harness.cluster import Cluster
 from harness.ports import raise_file_limit
 
@@ -73,13 +73,13 @@ def version(client):
     return wire.stat(stat).version
 
 
-def start_with_zookeeper_follower(scope):
+def start_with_zookeeper_follower(scope, outstanding_limit=6000):
     """With four voters, nothing commits while the other two followers are paused.
 
     A slow link would not do: it also delays the TCP acknowledgements of ZooKeeper's requests, which then arrive
     hardly faster than they commit. Each follower gets a third of globalOutstandingLimit.
     """
-    return start(scope, "jooo", "globalOutstandingLimit=6000", "admin.enableServer=true").servers
+    return start(scope, "jooo", f"globalOutstandingLimit={outstanding_limit}", "admin.enableServer=true").servers
 
 
 @pytest.mark.needs("zookeeper")
@@ -121,6 +121,81 @@ def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope)
     assert leader.peak_mib() < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
+
+
+def flood_paused_quorum(others, leader, writers, requests):
+    """Returns the number of writes that succeeded."""
+    total = leader.mntr("proposal_count") + len(writers) * len(requests)
+    with concurrent.futures.ThreadPoolExecutor(len(writers)) as pool:
+        with paused(others):
+            pipelines = pool.map(lambda writer: results_until_closed(writer, requests), writers)
+            wait("the proposals", lambda: leader.mntr("proposal_count") >= total)
+        return sum(results.count(0) for results in pipelines)
+
+
+@pytest.mark.needs("zookeeper")
+def test_small_writes_through_a_zookeeper_follower_with_a_long_queue_keep_the_limit(scope):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=100_000)
+    writers = [zookeeper.client(timeout_ms=600_000) for _ in range(40)]
+
+    acknowledged = flood_paused_quorum(others, leader, writers, [wire.set_data("/value", bytes(3900))] * 500)
+
+    assert leader.peak_mib() < LIMIT_MIB
+    assert acknowledged > 0
+    equal(version(zookeeper.client()), acknowledged)
+
+
+@pytest.mark.needs("zookeeper")
+def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope)
+    writers = [zookeeper.client(timeout_ms=600_000) for _ in range(30)]
+    acl = wire.acl((31, "world", "anyone"), *[(1, "digest", f"{n:x}:x") for n in range(3000)])
+
+    acknowledged = flood_paused_quorum(others, leader, writers, [wire.operation(7, "/value", acl + wire.jute(-1))] * 30)
+
+    assert leader.peak_mib() < LIMIT_MIB
+    assert acknowledged > 0
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_fence_outlasts_a_long_queue_of_a_zookeeper_follower(scope):
+    cluster = Cluster(scope).configure("joo", *SETTINGS, "globalOutstandingLimit=100000", own_hosts=True)
+    for server in cluster.servers[1:]:
+        server.configure(f"memoryLimitInMb={LIMIT_MIB}")
+    zookeeper, _, leader = cluster.start()
+    bulk = leader.client(timeout_ms=600_000)
+    bulk.pipeline([wire.create("/value", b"x"), wire.create("/padding", bytes(1000))])
+    assert any(bulk.one(wire.create(f"/node-{n}", bytes(50_000))) for n in range(40 * LIMIT_MIB))
+
+    def resume(client):
+        client.disconnect()
+        resumed = zookeeper.client(wait=False, resume=client, timeout_ms=600_000)
+        resumed.socket.settimeout(300)
+        resumed.await_session()
+        return resumed
+
+    # The owner of an ephemeral node is denied, not refused, once it has used up its share of the reserve.
+    denied = zookeeper.client(timeout_ms=600_000)
+    denied.create("/lock", ephemeral=True)
+    assert is_refused(lambda: [denied.one(wire.create(f"/share-{n}", bytes(3500))) for n in range(2000)])
+    denied = resume(denied)
+
+    def enqueue(client, requests):
+        """The follower has read them when it returns, and its slow link keeps them in its queue."""
+        total = zookeeper.mntr("packets_received") + client.send(requests)
+        wait("the follower to read them", lambda: zookeeper.mntr("packets_received") >= total)
+
+    other = zookeeper.client(timeout_ms=600_000)
+    leader.host.limit_download([zookeeper.host], 2_000_000)
+    enqueue(other, [wire.set_data("/missing", bytes(700_000))] * 12)
+    enqueue(denied, [wire.create("/denied", bytes(3500))])
+    enqueue(other, [wire.set_data("/padding", bytes(1000))] * 12_000)
+    with contextlib.suppress(OSError):
+        denied.run([wire.set_data("/value", b"y")])
+
+    resumed = resume(denied)
+    equal(version(resumed), 0)
+    assert not resumed.exists("/denied")
 
 
 @pytest.mark.needs("zookeeper")
@@ -329,9 +404,9 @@ def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(sco
 
 @pytest.mark.parametrize("reads", [0, 1])
 def test_a_stalled_quorum_does_not_block_an_upload_for_which_there_is_memory(scope, reads):
-    """kazoo gives up on a blocked send after a third of its session timeout."""
+    """kazoo gives up on a blocked send after its session timeout divided by the number of servers."""
     *followers, leader = Cluster(scope).configure("ooo", *SETTINGS, own_hosts=True, memory_limit_mib=2048).start()
-    writer = leader.client(timeout_ms=24_000)
+    writer = leader.client(timeout_ms=132_000)
     writer.create("/value")
     requests = [wire.set_data("/value", bytes(100_000))] + [wire.get_children("/")] * reads
 

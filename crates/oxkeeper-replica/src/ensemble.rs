@@ -298,7 +298,7 @@ impl Ensemble {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
                 let origin = Origin::Elsewhere;
                 let weights = Weights {
-                    txn: txn_weight(&prepared.entry.txn, txn.len()),
+                    txn: txn_weight(&txn),
                     own_request: 0,
                 };
                 flight.push_weighed(Proposed { prepared, origin }, weights);

@@ -6,6 +6,7 @@ pub(crate) mod reconfigure;
 pub(crate) mod shortage;
 pub(crate) mod snapshots;
 pub mod space;
+pub(crate) mod write_load;
 
 use crate::clients::{Clients, Deferred, ReadStep};
 use crate::interface::footprint::{request_weight, txn_weight};
@@ -108,7 +109,7 @@ impl Service {
     pub(crate) fn enqueue(&mut self, proposed: Proposed, own_request: usize) -> TxnBytes {
         let txn = self.writes.encode(&proposed.prepared.entry);
         let weights = Weights {
-            txn: txn_weight(&proposed.prepared.entry.txn, txn.len()),
+            txn: txn_weight(&txn),
             own_request,
         };
         self.flight.push_weighed(proposed, weights);

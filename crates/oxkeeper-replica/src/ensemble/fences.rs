@@ -10,8 +10,9 @@
 //! is full, so many bytes arrive between a PING and its response. A PING that meets only a few is a
 //! *clear probe*. On a long link, other clients' requests can exceed that without a backlog.
 
-use crate::interface::footprint::identity_bytes;
+use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, identity_bytes};
 use crate::session::Speaker;
+use oxkeeper_tree::Tree;
 use oxkeeper_types::{Id, Millis, SessionId};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,9 +28,14 @@ const CLEAR_TIME: Millis = Millis(100);
 /// A forwarded request without its body and identities.
 const REQUEST_HEADER_BYTES: usize = 40;
 
-/// ZooKeeper queues `globalOutstandingLimit` requests, which is 1,000 by default, and about one
-/// more for each connection.
-const QUEUED_REQUESTS_MAX: usize = 4096;
+/// For the requests of local sessions and closed connections, which this server cannot count.
+const UNCOUNTED_REQUESTS: usize = 3072;
+
+/// ZooKeeper queues `globalOutstandingLimit` requests, and about one more for each connection. The
+/// protocol does not show a learner's limit, so this server's stands for it.
+pub(super) fn queued_max(outstanding_limit: usize, tree: &Tree) -> usize {
+    outstanding_limit.max(DEFAULT_OUTSTANDING_LIMIT) + tree.sessions().len() + UNCOUNTED_REQUESTS
+}
 
 /// A REVALIDATE that has not been processed yet.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -78,6 +84,8 @@ pub(super) struct Fences {
     fenced: BTreeSet<(LinkId, SessionId)>,
     drains: BTreeMap<LinkId, Drain>,
     next_probe: Millis,
+    /// The longest queue that any of the fences may have to outlast.
+    queued_max: usize,
 }
 
 impl Fences {
@@ -86,10 +94,16 @@ impl Fences {
         &mut self,
         link: LinkId,
         session: SessionId,
+        queued_max: usize,
         is_needed: impl Fn(LinkId, SessionId) -> bool,
     ) {
         self.fenced
             .retain(|(link, session)| is_needed(*link, *session));
+        if self.fenced.is_empty() {
+            self.queued_max = 0;
+        }
+
+        self.queued_max = self.queued_max.max(queued_max);
         self.fenced.insert((link, session));
     }
 
@@ -147,7 +161,7 @@ impl Fences {
             drain.restart_probes();
         }
 
-        if drain.requests < QUEUED_REQUESTS_MAX {
+        if drain.requests < self.queued_max {
             return Vec::new();
         }
         self.lift(link)
@@ -221,6 +235,7 @@ mod tests {
     const LINK: LinkId = LinkId(1);
     const FENCED: SessionId = SessionId(1);
     const OTHER: SessionId = SessionId(2);
+    const QUEUED_REQUESTS_MAX: usize = 5000;
 
     fn of(session: SessionId) -> Revalidation {
         Revalidation {
@@ -232,7 +247,7 @@ mod tests {
 
     fn waiting() -> Fences {
         let mut fences = Fences::default();
-        fences.raise(LINK, FENCED, |_, _| true);
+        fences.raise(LINK, FENCED, QUEUED_REQUESTS_MAX, |_, _| true);
         assert!(!fences.hold(LINK, of(OTHER), true));
         assert!(!fences.hold(LinkId(2), of(FENCED), true));
         assert!(fences.hold(LINK, of(FENCED), true) && fences.hold(LINK, of(OTHER), true));
@@ -285,11 +300,20 @@ mod tests {
     fn a_fenced_session_that_does_not_reconnect_holds_up_no_other() {
         let connected = SessionId(3);
         let mut fences = waiting();
-        fences.raise(LINK, connected, |_, _| true);
+        fences.raise(LINK, connected, QUEUED_REQUESTS_MAX, |_, _| true);
 
         let mut passes = || !fences.on_request(LINK, connected, 0, &[]).is_empty();
         assert!((0..QUEUED_REQUESTS_MAX).any(|_| passes()));
         assert!(fences.hold(LINK, of(connected), false));
+    }
+
+    #[test]
+    fn a_later_fence_does_not_shorten_an_earlier_one() {
+        let mut fences = waiting();
+        fences.raise(LINK, SessionId(3), 10, |_, _| true);
+
+        let mut passes = || !fences.on_request(LINK, OTHER, 0, &[]).is_empty();
+        assert!((1..QUEUED_REQUESTS_MAX).all(|_| !passes()));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::sessions::NO_ROUND;
 use super::zookeeper_observers::strip_mark;
-use super::{Ensemble, send_syncs};
+use super::{Ensemble, fences, send_syncs};
 use crate::clients::MOVED;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
@@ -245,7 +245,8 @@ impl Ensemble {
                 } else {
                     let sessions = service.clients.sessions();
                     let zab = self.consensus.zab();
-                    self.fences.raise(link, session, |link, session| {
+                    let queued = fences::queued_max(service.settings.outstanding_limit, cx.tree);
+                    self.fences.raise(link, session, queued, |link, session| {
                         zab.has_link(link) && sessions.open(session).is_some()
                     });
                     ErrorCode::SessionMoved

@@ -11,7 +11,7 @@
 //! earlier writes, any of which may be a denial.
 
 use super::Ensemble;
-use super::fences::Revalidation;
+use super::fences::{self, Revalidation};
 use crate::interface::footprint::held_size;
 use crate::interface::step::Step;
 use crate::service::Service;
@@ -40,6 +40,7 @@ pub(super) fn strip_mark(auth: &[Id]) -> Option<&[Id]> {
 #[derive(Debug, Default)]
 pub(super) struct Unproposed {
     sessions: BTreeMap<SessionId, SessionWrites>,
+    count: usize,
     /// Of their bodies.
     bytes: usize,
 }
@@ -63,6 +64,7 @@ impl Unproposed {
         let session = self.sessions.entry(session).or_default();
         session.writes.push_back((observer, xid, bytes));
         session.bytes += bytes;
+        self.count += 1;
         self.bytes += bytes;
     }
 
@@ -90,6 +92,7 @@ impl Unproposed {
         // The leader proposes in order, so the earlier writes are not waiting either.
         let bytes: usize = session.writes.drain(..=at).map(|write| write.2).sum();
         session.bytes -= bytes;
+        self.count -= at + 1;
         self.bytes -= bytes;
         Some(observer)
     }
@@ -179,9 +182,17 @@ impl Ensemble {
     fn must_drop(&self, service: &Service, request: &Forwarded, auth: &[Id]) -> bool {
         let session = request.session;
         let op = OpCode::from_number(request.op).expect("it is a write");
-        let bytes = || held_size(op, &request.body, auth);
-        let of_session = || self.unproposed.bytes_of(session) + service.flight.weight_of(session);
-        service.lacks_room(self.unproposed.bytes, bytes, of_session)
+        let has_more_than = |bytes: usize| {
+            let rest = bytes.checked_sub(self.unproposed.bytes_of(session));
+            rest.is_none_or(|rest| service.flight.has_more_of(session, rest))
+        };
+
+        // A request is held once, unlike a transaction.
+        let mut load = service.write_load();
+        load.bytes += self.unproposed.bytes as u64 / 2;
+        load.count += self.unproposed.count;
+
+        load.exceeds_room() && load.stops(op, held_size(op, &request.body, auth), has_more_than)
     }
 
     /// Sees each transaction that the leader proposes.
@@ -198,12 +209,14 @@ impl Ensemble {
 
         if is_denial(txn) {
             let zab = self.consensus.zab();
-            self.fences.raise(observer, session, |link, session| {
-                // A local session that has just been upgraded is not in the tree yet.
-                let is_alive = cx.tree.sessions().get(session).is_some()
-                    || service.clients.observer_of(session).is_some();
-                zab.has_observer_link(link) && is_alive
-            });
+            let queued = fences::queued_max(service.settings.outstanding_limit, cx.tree);
+            self.fences
+                .raise(observer, session, queued, |link, session| {
+                    // A local session that has just been upgraded is not in the tree yet.
+                    let is_alive = cx.tree.sessions().get(session).is_some()
+                        || service.clients.observer_of(session).is_some();
+                    zab.has_observer_link(link) && is_alive
+                });
         }
 
         for (observer, revalidation) in self.unproposed.take_released(session) {

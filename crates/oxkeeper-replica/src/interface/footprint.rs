@@ -1,10 +1,16 @@
 //! What a replica holds in memory besides the tree, for the I/O layer's flow control.
 
-use oxkeeper_proto::txn::Txn;
+use oxkeeper_proto::internal::{copied_bytes, multi_parts};
 use oxkeeper_types::{Id, Millis, OpCode};
 
 /// The memory of a request, a transaction or a part of a multi, apart from its body.
 const OVERHEAD_BYTES: usize = 256;
+
+/// That includes this much for a usual path and ACL.
+const USUAL_COPIED_BYTES: usize = 128;
+
+/// ZooKeeper's default for `globalOutstandingLimit`.
+pub(crate) const DEFAULT_OUTSTANDING_LIMIT: usize = 1000;
 
 /// The memory of an identity or an ACL entry, apart from its text.
 const ID_OVERHEAD_BYTES: usize = 32;
@@ -34,12 +40,12 @@ pub fn parts_weight(count: usize) -> usize {
     count * OVERHEAD_BYTES
 }
 
+/// What an encoded transaction counts for. Decoding copies its paths and ACLs, and shares its values.
 #[inline]
-pub(crate) fn txn_weight(txn: &Txn, encoded_bytes: usize) -> usize {
-    match txn {
-        Txn::Multi(parts) => weight(encoded_bytes) + parts_weight(parts.len()),
-        _ => weight(encoded_bytes),
-    }
+pub fn txn_weight(txn: &[u8]) -> usize {
+    let parts = multi_parts(txn);
+    let unusual = copied_bytes(txn).saturating_sub(USUAL_COPIED_BYTES * (1 + parts));
+    weight(txn.len()) + parts_weight(parts) + unusual
 }
 
 /// What a write or a sync counts for. `auth` has the identities of its connection, which are copied
@@ -138,9 +144,6 @@ mod tests {
 
         assert_eq!(request_weight(OpCode::Multi, &body, &[]), expected);
         assert_eq!(request_weight(OpCode::SetData, &body, &[]), weight(1900));
-
-        let txn = Txn::Multi(vec![Txn::Error { code: 0 }; 100]);
-        assert_eq!(txn_weight(&txn, body.len()), expected);
     }
 
     #[test]

@@ -37,6 +37,9 @@ pub struct ReplicaSettings {
     pub keep_connections: bool,
     /// `maxSessionEphemerals`
     pub session_ephemerals_max: Option<usize>,
+    /// `globalOutstandingLimit`, before it is divided among the followers. Not API.
+    #[doc(hidden)]
+    pub outstanding_limit: usize,
 }
 
 impl ReplicaSettings {

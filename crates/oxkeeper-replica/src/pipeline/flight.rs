@@ -174,12 +174,20 @@ impl Flight {
         self.total
     }
 
-    /// The weight of the session's transactions. It visits all that are in flight.
-    pub(crate) fn weight_of(&self, session: SessionId) -> usize {
-        let all = self.txns.iter().zip(&self.weights);
+    pub(crate) fn transaction_count(&self) -> usize {
+        self.txns.len()
+    }
+
+    /// Whether the session's transactions weigh more than `bytes`. It visits the newest first, so a
+    /// pipeline is recognised quickly.
+    pub(crate) fn has_more_of(&self, session: SessionId, bytes: usize) -> bool {
+        let mut sum = 0;
+        let all = self.txns.iter().zip(&self.weights).rev();
         all.filter(|(proposed, _)| proposed.prepared.entry.header.session == session)
-            .map(|(_, weights)| weights.txn)
-            .sum()
+            .any(|(_, weights)| {
+                sum += weights.txn;
+                sum > bytes
+            })
     }
 
     pub fn push(&mut self, proposed: Proposed) {

@@ -18,7 +18,8 @@ use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
-use crate::service::space::{SMALL_WRITE_BYTES, Shortage, SpaceDecision};
+use crate::service::space::{Shortage, SpaceDecision};
+use crate::service::write_load::WriteLoad;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
@@ -92,36 +93,30 @@ impl Service {
 
     /// Whether the transactions in flight leave no memory for a forwarded write. It cannot wait in
     /// its socket, because the ACKs that would free the memory are behind it.
-    ///
-    /// The sessions that hold the most are stopped first, which leaves room for the others. Small
-    /// writes always proceed, because the learner limits their number.
     #[inline]
     fn is_overrun_by(&self, request: &PrepRequest, has_window: impl FnOnce() -> bool) -> bool {
         if request.op == OpCode::Delete && request.body == DROPPED {
             return true;
         }
 
-        let bytes = || held_size(request.op, request.body, request.auth);
-        let of_session = || self.flight.weight_of(request.session);
-        self.lacks_room(0, || if has_window() { 0 } else { bytes() }, of_session)
+        let load = self.write_load();
+        load.exceeds_room()
+            && !has_window()
+            && load.stops(
+                request.op,
+                held_size(request.op, request.body, request.auth),
+                |bytes| self.flight.has_more_of(request.session, bytes),
+            )
     }
 
-    /// Whether a write of `bytes` must be stopped, if its session has `of_session` in flight.
-    /// `queued` is the size of the requests that wait for the leader's link.
     #[inline]
-    pub(crate) fn lacks_room(
-        &self,
-        queued: usize,
-        bytes: impl FnOnce() -> usize,
-        of_session: impl FnOnce() -> usize,
-    ) -> bool {
-        // A transaction is held both decoded and encoded.
-        let room = self.clients.writes_room / 2;
-        let in_flight = (self.flight.weights().txn + queued / 2) as u64;
-
-        in_flight > room
-            && bytes() > SMALL_WRITE_BYTES
-            && (in_flight > room + room / 2 || of_session() as u64 > room / 16)
+    pub(crate) fn write_load(&self) -> WriteLoad {
+        WriteLoad {
+            bytes: self.flight.weights().txn as u64,
+            count: self.flight.transaction_count(),
+            // A transaction is held both decoded and encoded.
+            room: self.clients.writes_room / 2,
+        }
     }
 
     /// Charges the reserves for a learner's request. A write that fails anyway is accepted, and gets

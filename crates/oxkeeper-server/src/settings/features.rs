@@ -69,6 +69,7 @@ impl Features {
         settings.local_sessions = config.sessions.local_sessions && config.ensemble.is_some();
         settings.local_session_upgrading = config.sessions.local_session_upgrading;
         settings.session_ephemerals_max = config.budgets.session_ephemerals_max;
+        settings.outstanding_limit = config.limits.requests_outstanding_max as usize;
 
         let Some(zab) = &mut settings.zab else { return };
         zab.oracle = config.oracle_path.is_some();

@@ -56,7 +56,7 @@ pub struct CoreQueue {
     /// take space in the leader's log, so connections do not pipeline.
     pub(crate) logs_failures_on_full_disk: AtomicBool,
     /// Grows under the queue's lock, and shrinks after each round.
-    from_leader_bytes: AtomicUsize,
+    peer_bytes: AtomicUsize,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }
@@ -123,13 +123,13 @@ impl CoreQueue {
     /// applies back-pressure. The caller must call [`CoreQueue::help`] once it has released its
     /// locks.
     pub(crate) fn enqueue_when_room(&self, events: &mut Vec<CoreMessage>) {
-        self.enqueue_with_txns(events, 0, usize::MAX);
+        self.enqueue_with_bytes(events, 0, usize::MAX);
     }
 
-    /// The same for events whose transactions from the leader will take `bytes`. It also blocks while
+    /// The same for events whose transactions or forwarded requests take `bytes`. It also blocks while
     /// the earlier ones take more than `bytes_max`.
     #[inline]
-    pub(crate) fn enqueue_with_txns(
+    pub(crate) fn enqueue_with_bytes(
         &self,
         events: &mut Vec<CoreMessage>,
         bytes: usize,
@@ -141,11 +141,11 @@ impl CoreQueue {
 
         let commits = events.iter().any(CoreMessage::commits);
         let is_full = |pending| {
-            pending >= CORE_EVENTS_MAX || bytes > 0 && self.leader_txn_bytes() > bytes_max
+            pending >= CORE_EVENTS_MAX || bytes > 0 && self.queued_peer_bytes() > bytes_max
         };
         self.combiner.leave_unless_full(events, is_full, || {
             if bytes > 0 {
-                self.from_leader_bytes.fetch_add(bytes, Relaxed);
+                self.peer_bytes.fetch_add(bytes, Relaxed);
             }
             if commits {
                 self.rounds.commit_arrived();
@@ -153,10 +153,10 @@ impl CoreQueue {
         });
     }
 
-    /// The memory that the leader's queued transactions will take.
+    /// The memory that the queued transactions and forwarded requests take.
     #[inline]
-    pub(crate) fn leader_txn_bytes(&self) -> usize {
-        self.from_leader_bytes.load(Relaxed)
+    pub(crate) fn queued_peer_bytes(&self) -> usize {
+        self.peer_bytes.load(Relaxed)
     }
 
     /// Registers the connection to the leader.
@@ -225,13 +225,13 @@ impl CoreQueue {
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
             // Read after the take, so that nothing stays counted once its round is over.
-            let from_leader_bytes = self.leader_txn_bytes();
+            let peer_bytes = self.queued_peer_bytes();
             if core.round(events) {
                 return self.combiner.end();
             }
 
-            if from_leader_bytes > 0 {
-                self.from_leader_bytes.fetch_sub(from_leader_bytes, Relaxed);
+            if peer_bytes > 0 {
+                self.peer_bytes.fetch_sub(peer_bytes, Relaxed);
             }
             if !self
                 .combiner

@@ -3,25 +3,17 @@
 
 use crate::shared::memory::{Account, MemoryState, Reservation};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::internal::{copied_bytes, multi_parts};
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_replica::internal::parts_weight;
+use oxkeeper_replica::internal::txn_weight;
 use oxkeeper_types::Zxid;
 
-/// A learner holds a transaction as two packets, and in decoded form.
-const TXN_OVERHEAD_BYTES: usize = 512;
+/// Until its commit, a learner also holds a transaction's two packets.
+const PACKETS_BYTES: usize = 256;
 
-/// The overhead of a transaction, and of each part of a multi, includes this much for a usual path
-/// and ACL.
-const USUAL_COPIED_BYTES: usize = 128;
-
-/// The memory that a learner needs to hold an encoded transaction. The parts of a multi share their
-/// packets.
+/// The memory that a learner needs to hold an encoded transaction.
 #[inline]
 pub(crate) fn held_bytes(txn: &[u8]) -> usize {
-    let parts = multi_parts(txn);
-    let unusual = copied_bytes(txn).saturating_sub(USUAL_COPIED_BYTES * (1 + parts));
-    txn.len() + TXN_OVERHEAD_BYTES + parts_weight(parts) + unusual
+    txn_weight(txn) + PACKETS_BYTES
 }
 
 /// A snapshot closes the learner's client connections, which a DIFF keeps for about this long.

@@ -206,7 +206,7 @@ impl Intake {
             Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
             // What waits for the core goes to the disk next.
             Side::Learner(_) => {
-                backlog.room() <= self.shared.core.leader_txn_bytes()
+                backlog.room() <= self.shared.core.queued_peer_bytes()
                     || for_snapshots != WritePause::None
             }
         }
@@ -309,7 +309,7 @@ struct FrameDecoder {
     /// The minimum length of `buffer` for a complete packet.
     wanted: usize,
     events: Vec<CoreMessage>,
-    /// The memory that the leader's transactions among them will take.
+    /// The memory that the transactions and forwarded requests among them take.
     event_bytes: usize,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
@@ -377,7 +377,7 @@ impl FrameDecoder {
         let bytes_max = shared.server.history.backlog.overrun_bytes();
         shared
             .core
-            .enqueue_with_txns(&mut self.events, bytes, bytes_max);
+            .enqueue_with_bytes(&mut self.events, bytes, bytes_max);
     }
 
     /// Whether only ordinary packets are expected.
@@ -504,6 +504,9 @@ impl FrameDecoder {
 
                     if link.side != Side::Leader {
                         self.admit_from_leader(&mut packet, shared)?;
+                    } else if matches!(packet, Packet::Request { .. }) {
+                        // A ZooKeeper learner can forward faster than the core prepares.
+                        self.event_bytes += consumed;
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
