@@ -51,7 +51,13 @@ impl<T> FairQueue<T> {
         self.bytes / self.len().max(1)
     }
 
-    /// `last_finish` is the start plus the size of the connection's last write from this queue.
+    /// Where a write that has just been taken ends. The debt is limited here too, or a connection would
+    /// still owe for one large write after many idle rounds.
+    pub(super) fn finish(&self, key: Key, bytes: usize) -> u64 {
+        (key.start + bytes as u64).min(self.now + self.average() as u64)
+    }
+
+    /// `last_finish` is that of the connection's last write from this queue.
     pub(super) fn push(&mut self, last_finish: u64, bytes: usize, owner: T) -> Key {
         self.bytes += bytes;
         self.arrivals += 1;
@@ -91,8 +97,8 @@ mod tests {
     /// Connections that always have another write waiting.
     struct Writers {
         queue: FairQueue<usize>,
-        /// By connection: where its waiting write will finish, and the bytes that it has written.
-        states: Vec<(u64, usize)>,
+        /// By connection: the place of its waiting write, and the bytes that it has written.
+        states: Vec<(Key, usize)>,
     }
 
     impl Writers {
@@ -107,14 +113,15 @@ mod tests {
 
         fn add(&mut self, bytes: usize) {
             let key = self.queue.push(0, bytes, self.states.len());
-            self.states.push((key.start + bytes as u64, 0));
+            self.states.push((key, 0));
         }
 
         /// Returns the connection that is served.
         fn serve(&mut self) -> usize {
             let (bytes, conn) = self.queue.pop().unwrap();
-            let (finish, written) = &mut self.states[conn];
-            *finish = self.queue.push(*finish, bytes, conn).start + bytes as u64;
+            let (key, written) = &mut self.states[conn];
+            let finish = self.queue.finish(*key, bytes);
+            *key = self.queue.push(finish, bytes, conn);
             *written += bytes;
             conn
         }
@@ -154,6 +161,25 @@ mod tests {
                 "{bytes} bytes"
             );
         }
+    }
+
+    #[test]
+    fn a_connection_that_has_been_idle_for_two_rounds_is_quiet_again() {
+        let mut writers = Writers::new([60_000; 300]);
+        writers.add(900_000);
+        for _ in 0..3000 {
+            writers.serve();
+        }
+
+        let key = writers.states[300].0;
+        writers.queue.remove(key);
+        let finish = writers.queue.finish(key, 900_000);
+        for _ in 0..2 * 300 {
+            writers.serve();
+        }
+
+        writers.queue.push(finish, 900_000, 300);
+        assert_eq!(writers.wait_of(300), 0);
     }
 
     #[test]

@@ -172,7 +172,8 @@ impl Place {
 
     /// For the connection's next [`WriteQueue::join`], once the first write has proceeded.
     pub(crate) fn finish(&self) -> u64 {
-        self.key.start + (self.weight - self.spare) as u64
+        let state = lock(&self.queue.state);
+        state.queue.finish(self.key, self.weight - self.spare)
     }
 }
 
