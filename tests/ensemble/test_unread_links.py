@@ -82,8 +82,8 @@ def test_a_stalled_learner_of_zookeeper_stays_current_while_it_has_memory(scope,
 
 
 @pytest.mark.needs("strace")
-@pytest.mark.parametrize("own_writes", [0, 1], ids=["alone", "behind_a_write"])
-def test_watches_wait_for_the_memory_of_a_stalled_followers_backlog(scope, own_writes):
+@pytest.mark.parametrize("way", ["alone", "behind_a_write", "restored"])
+def test_watches_wait_for_the_memory_of_a_stalled_followers_backlog(scope, way):
     follower, _, leader = start(scope, "ooj", "admin.enableServer=true", limit_mib=256)
     watcher, writer = (server.client(timeout_ms=600_000) for server in (follower, leader))
     writer.create("/value")
@@ -95,11 +95,15 @@ def test_watches_wait_for_the_memory_of_a_stalled_followers_backlog(scope, own_w
     wait("the last write to arrive", lambda: watcher.exists("/last"))
 
     def set_watches():
-        """They take 120 MB, which fit only without the backlog."""
-        for batch in range(80):
-            watches = [wire.operation(3, f"/{batch}-{n}" + "x" * 20_000, b"\1") for n in range(50)]
-            results = watcher.run([wire.set_data("/value", b"")] * own_writes + watches)
-            equal(results[own_writes:], [wire.NO_NODE] * len(watches))
+        """Each batch takes 1.5 MB, and all fit only without the backlog. A restore may take more."""
+        for batch in range(120 if way == "restored" else 90):
+            paths = [f"/{batch}-{n}" + "x" * 20_000 for n in range(50)]
+            if way == "restored":
+                equal(watcher.one(wire.set_watches(paths, exist=True)), 0)
+            else:
+                writes = [wire.set_data("/value", b"")] * (way == "behind_a_write")
+                results = watcher.run(writes + [wire.operation(wire.EXISTS, path, b"\1") for path in paths])
+                equal(results[len(writes) :], [wire.NO_NODE] * len(paths))
 
     def has_waited():
         """The watcher's own write may find the disk's queue full first."""

@@ -4,7 +4,7 @@ use super::{PATH_WORK, ReadRequest, Reading, Refusal};
 use crate::auth::AclMemo;
 use crate::interface::options::Options;
 use crate::state::{Caller, State, WatchAccess};
-use crate::watch::{self, WatchKind, WatcherType};
+use crate::watch::{self, WatchKind, WatchTable, WatcherType};
 use oxkeeper_proto::client::{
     AddWatchRequest, SetWatches2Request, SetWatchesRequest, WatchesRequest,
 };
@@ -117,6 +117,21 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
     })
 }
 
+impl WatchTable {
+    /// Whether a setWatches would fail for lack of memory. Not API.
+    #[doc(hidden)]
+    pub fn denies_restore(&self, request: ReadRequest) -> bool {
+        read_set_watches(request.op, request.body).is_ok_and(|mut watches| {
+            self.admit_restored(path_count(&mut watches), request.body.len())
+                .is_err()
+        })
+    }
+}
+
+fn path_count(request: &mut SetWatches2Request) -> usize {
+    lists(request).iter().map(|list| list.len()).sum()
+}
+
 impl State {
     /// The size of the events that a setWatches would send. It changes nothing. Not API.
     #[doc(hidden)]
@@ -212,7 +227,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         body: &'b [u8],
     ) -> Result<SetWatches2Request<'b>, Refusal> {
         let mut request = read_set_watches(op, body)?;
-        let paths = lists(&mut request).iter().map(|list| list.len()).sum();
+        let paths = path_count(&mut request);
         self.watches
             .with(|table| table.admit_restored(paths, body.len()))?;
         Ok(request)

@@ -162,7 +162,7 @@ impl Connection {
 
         if is_crowded
             && served.is_some_and(|(done, _)| is_watch_denied(done))
-            && self.flow.waited(pass.now) < wait_max(self.link.timeout())
+            && self.may_wait(pass)
         {
             out.truncate(start);
             return Err(Wait::Buffers.into());
@@ -196,8 +196,12 @@ impl Connection {
         Ok(())
     }
 
+    fn may_wait(&self, pass: Pass) -> bool {
+        self.flow.waited(pass.now) < wait_max(self.link.timeout())
+    }
+
     /// A setWatches is measured before it is served, because a second attempt would lose the events
-    /// that the first has found. It waits only for output to drain: input is freed by serving it.
+    /// that the first has found. It does not wait for other input, which is freed by serving it.
     #[cold]
     fn admit_restore(
         &mut self,
@@ -206,6 +210,13 @@ impl Connection {
         request: ReadRequest,
         pass: Pass,
     ) -> Result<(), Stop> {
+        if port.core.memory.do_writes_crowd_watches()
+            && self.may_wait(pass)
+            && lock(&port.serving.watches).denies_restore(request)
+        {
+            return Err(Wait::Buffers.into());
+        }
+
         if self.output.share.is_none() {
             return Ok(());
         }
