@@ -146,15 +146,31 @@ def test_small_writes_through_a_zookeeper_follower_with_a_long_queue_keep_the_li
 
 
 @pytest.mark.needs("zookeeper")
-def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope):
-    zookeeper, *others, leader = start_with_zookeeper_follower(scope)
+@pytest.mark.parametrize(("entries", "writes"), [(3000, 30), (180, 200)], ids=["large", "below_4_kib"])
+def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope, entries, writes):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=100_000)
     writers = [zookeeper.client(timeout_ms=600_000) for _ in range(30)]
-    acl = wire.acl((31, "world", "anyone"), *[(1, "digest", f"{n:x}:x") for n in range(3000)])
+    acl = wire.acl((31, "world", "anyone"), *[(1, "digest", f"{n:x}:x") for n in range(entries)])
 
-    acknowledged = flood_paused_quorum(others, leader, writers, [wire.operation(7, "/value", acl + wire.jute(-1))] * 30)
+    acknowledged = flood_paused_quorum(others, leader, writers, [wire.operation(7, "/value", acl + wire.jute(-1))] * writes)
 
     assert leader.peak_mib() < LIMIT_MIB
     assert acknowledged > 0
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_zookeeper_follower_whose_errors_alone_would_fill_the_leader_is_disconnected(scope):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=300_000)
+    bulk = leader.client(timeout_ms=600_000)
+    bulk.pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(3500))
+    writer = zookeeper.client(timeout_ms=600_000)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool, paused(others):
+        pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(100))] * 80_000)
+        wait("the leader's warning", lambda: "it forwards more requests than" in leader.log.read_text())
+
+    wait("the follower to serve again", lambda: version(zookeeper.client()) == version(bulk) > 0)
+    assert leader.peak_mib() < LIMIT_MIB
 
 
 @pytest.mark.needs("zookeeper")

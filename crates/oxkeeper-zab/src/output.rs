@@ -145,6 +145,6 @@ pub enum LinkEnd {
     DiskSilent,
     /// The requested truncation is impossible. The server requests a snapshot from the next leader.
     CannotTruncate,
-    /// The peer violated the protocol. The text gives what was expected and what arrived.
+    /// The peer violated the protocol or a limit. The text gives what was expected and what arrived.
     Misbehaved(String),
 }

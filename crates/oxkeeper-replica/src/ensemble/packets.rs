@@ -294,8 +294,14 @@ impl Ensemble {
         }
     }
 
-    /// Closes the link of a peer that has violated the protocol.
-    fn reject(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, reason: String) {
+    /// Closes the link of a peer that has violated the protocol or a limit.
+    pub(super) fn reject(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        reason: String,
+    ) {
         cx.out.peers.push(PeerOutput::CloseLink {
             link,
             why: LinkEnd::Misbehaved(reason),

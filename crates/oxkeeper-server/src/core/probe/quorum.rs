@@ -100,7 +100,7 @@ impl Quorum {
             PeerOutput::CloseLink {
                 link,
                 why: LinkEnd::Misbehaved(_),
-            } => self.lose(*link, "it violated the protocol"),
+            } => self.lose(*link, "it violated the protocol or a limit"),
             PeerOutput::CloseLink { link, .. } => drop(self.learners.remove(link)),
             PeerOutput::Role { role, .. } => self.enter(&metrics.quorum, *role, now),
             _ => {}
