@@ -46,13 +46,6 @@ pub(super) struct Revalidation {
     pub owner: Option<Speaker>,
 }
 
-impl Revalidation {
-    /// Whether its client may still be at the learner on `link`, given the session's current owner.
-    pub(super) fn is_newest(&self, link: LinkId, owner: Option<Speaker>) -> bool {
-        [self.owner, Some(Speaker::Learner(link))].contains(&owner)
-    }
-}
-
 /// The wait for one learner's queue.
 #[derive(Debug, Default)]
 struct Drain {
@@ -196,24 +189,6 @@ impl Fences {
         Vec::new()
     }
 
-    /// Returns the REVALIDATEs that waited only for clients that have since `moved_on`. Their fences
-    /// stay, in case they come back.
-    pub(super) fn release_moved(
-        &mut self,
-        moved_on: impl Fn(LinkId, &Revalidation) -> bool,
-    ) -> Vec<(LinkId, Revalidation)> {
-        let mut released = Vec::new();
-        self.drains.retain(|&link, drain| {
-            let may_go = |it: &&Revalidation| {
-                !self.fenced.contains(&(link, it.session)) || moved_on(link, it)
-            };
-            let count = drain.waiting.iter().take_while(may_go).count();
-            released.extend(drain.waiting.drain(..count).map(|it| (link, it)));
-            !drain.waiting.is_empty()
-        });
-        released
-    }
-
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         self.is_waiting().then_some(self.next_probe)
     }
@@ -339,17 +314,6 @@ mod tests {
 
         let mut passes = || !fences.on_request(LINK, OTHER, 0, &[]).is_empty();
         assert!((1..QUEUED_REQUESTS_MAX).all(|_| !passes()));
-    }
-
-    #[test]
-    fn a_client_that_has_moved_on_holds_up_no_other_and_stays_fenced() {
-        let mut fences = waiting();
-        assert_eq!(fences.release_moved(|_, it| it.session == OTHER), []);
-
-        let released = fences.release_moved(|_, it| it.session == FENCED);
-        assert_eq!(released, [(LINK, of(FENCED)), (LINK, of(OTHER))]);
-        assert!(!fences.hold(LINK, of(OTHER), true));
-        assert!(fences.hold(LINK, of(FENCED), true));
     }
 
     #[test]

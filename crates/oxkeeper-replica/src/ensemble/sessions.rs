@@ -100,24 +100,8 @@ impl Ensemble {
 
         if self.consensus.is_leading() {
             self.confirm_leadership(cx, service);
-            self.release_moved(cx, service);
         } else {
             self.drive(cx, service, Event::PingObservers);
-        }
-    }
-
-    /// A fence can outlast its client's patience, and must then hold up no other client.
-    fn release_moved(&mut self, cx: &mut Step, service: &mut Service) {
-        let sessions = service.clients.sessions();
-        let released = self.fences.release_moved(|link, revalidation| {
-            let live = sessions.open(revalidation.session);
-            live.is_none_or(|live| !revalidation.is_newest(link, live.speaker))
-        });
-
-        for (link, revalidation) in released {
-            if self.consensus.serves_learner(link) {
-                self.revalidate(cx, service, link, revalidation);
-            }
         }
     }
 
@@ -130,15 +114,18 @@ impl Ensemble {
         cx: &mut Step,
         service: &mut Service,
         link: LinkId,
-        revalidation: Revalidation,
+        Revalidation {
+            session,
+            timeout,
+            owner,
+        }: Revalidation,
     ) {
-        let (session, timeout) = (revalidation.session, revalidation.timeout);
         let live = service.clients.sessions().open(session);
         let valid = live.is_some();
         let learner = Some(Speaker::Learner(link));
 
         // The client may have moved on while a fence held this request back.
-        let is_newest = live.is_some_and(|live| revalidation.is_newest(link, live.speaker));
+        let is_newest = live.is_some_and(|live| [owner, learner].contains(&live.speaker));
         if is_newest {
             let sessions = service.clients.sessions_mut();
             sessions.assign(session, timeout, learner, cx.now.monotonic);
