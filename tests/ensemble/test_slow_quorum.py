@@ -123,6 +123,23 @@ def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
 
 
+@pytest.mark.needs("zookeeper")
+def test_a_batch_of_small_writes_does_not_pay_for_uploaders_on_a_zookeeper_follower(scope):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope)
+    bystander, *uploaders = (zookeeper.client(timeout_ms=600_000) for _ in range(101))
+    before = leader.mntr("proposal_count")
+
+    with paused(others):
+        for uploader in uploaders:
+            uploader.send([wire.set_data("/value", bytes(300_000))])
+        wait("the uploads", lambda: leader.mntr("proposal_count") >= before + len(uploaders))
+        count = bystander.send([wire.set_data("/value", bytes(1000))] * 100)
+        wait("the batch", lambda: leader.mntr("proposal_count") >= before + len(uploaders) + count)
+
+    assert "no memory to queue it" in leader.log.read_text()
+    equal({bystander.result() for _ in range(count)}, {0})
+
+
 def flood_paused_quorum(others, leader, writers, requests):
     """Returns the number of writes that succeeded."""
     total = leader.mntr("proposal_count") + len(writers) * len(requests)

@@ -26,15 +26,15 @@ use crate::ensemble::lease::long::LongLease;
 use crate::ensemble::transfer::Transfer;
 use crate::ensemble::zookeeper_observers::Unproposed;
 use crate::interface::admission_io::AdmissionSetup;
-use crate::interface::footprint::txn_weight;
 use crate::interface::input::Now;
 use crate::interface::leadership::DisconnectReason;
 use crate::interface::lease_io::{ServerLease, UNLIMITED};
 use crate::interface::output::{Effects, Mode, Outputs, PeerOutput};
 use crate::interface::step::Step;
-use crate::pipeline::flight::{Flight, Origin, Proposed, Weights};
+use crate::pipeline::flight::{Flight, Origin, Proposed};
 use crate::pipeline::prep::Prepared;
 use crate::service::Service;
+use crate::service::write_load::weights_of;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_tree::{ImageId, Tree};
@@ -297,11 +297,7 @@ impl Ensemble {
             Output::Proposed { zxid, txn } => {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
                 let origin = Origin::Elsewhere;
-                let weights = Weights {
-                    txn: txn_weight(&txn),
-                    own_request: 0,
-                };
-                flight.push_weighed(Proposed { prepared, origin }, weights);
+                flight.push_weighed(Proposed { prepared, origin }, weights_of(&txn, 0));
                 service.on_logged(txn.len(), cx.tree, out);
             }
             Output::Commit { through } => {

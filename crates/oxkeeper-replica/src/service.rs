@@ -9,12 +9,12 @@ pub mod space;
 pub(crate) mod write_load;
 
 use crate::clients::{Clients, Deferred, ReadStep};
-use crate::interface::footprint::{request_weight, txn_weight};
+use crate::interface::footprint::request_weight;
 use crate::interface::input::Now;
 use crate::interface::options::ReplicaSettings;
 use crate::interface::output::{Effects, Mode, Outputs};
 use crate::interface::step::Step;
-use crate::pipeline::flight::{Due, Flight, NO_SPACE, Origin, Proposed, Weights};
+use crate::pipeline::flight::{Due, Flight, NO_SPACE, Origin, Proposed};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::writes::Writes;
 use crate::service::reaper::Reaper;
@@ -108,10 +108,7 @@ impl Service {
     #[inline]
     pub(crate) fn enqueue(&mut self, proposed: Proposed, own_request: usize) -> TxnBytes {
         let txn = self.writes.encode(&proposed.prepared.entry);
-        let weights = Weights {
-            txn: txn_weight(&txn),
-            own_request,
-        };
+        let weights = write_load::weights_of(&txn, own_request);
         self.flight.push_weighed(proposed, weights);
         txn
     }

@@ -16,6 +16,7 @@ use crate::interface::footprint::held_size;
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::service::shortage::{DROPPED, is_denial};
+use crate::service::write_load::small_weight;
 use crate::session::connect::timeout_ms;
 use bytes::Bytes;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
@@ -40,9 +41,9 @@ pub(super) fn strip_mark(auth: &[Id]) -> Option<&[Id]> {
 #[derive(Debug, Default)]
 pub(super) struct Unproposed {
     sessions: BTreeMap<SessionId, SessionWrites>,
-    count: usize,
     /// Of their bodies.
     bytes: usize,
+    small_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -64,8 +65,8 @@ impl Unproposed {
         let session = self.sessions.entry(session).or_default();
         session.writes.push_back((observer, xid, bytes));
         session.bytes += bytes;
-        self.count += 1;
         self.bytes += bytes;
+        self.small_bytes += small_weight(bytes, bytes);
     }
 
     fn bytes_of(&self, session: SessionId) -> usize {
@@ -90,10 +91,11 @@ impl Unproposed {
         let (observer, ..) = session.writes[at];
 
         // The leader proposes in order, so the earlier writes are not waiting either.
-        let bytes: usize = session.writes.drain(..=at).map(|write| write.2).sum();
-        session.bytes -= bytes;
-        self.count -= at + 1;
-        self.bytes -= bytes;
+        for (.., bytes) in session.writes.drain(..=at) {
+            session.bytes -= bytes;
+            self.bytes -= bytes;
+            self.small_bytes -= small_weight(bytes, bytes);
+        }
         Some(observer)
     }
 
@@ -190,7 +192,7 @@ impl Ensemble {
         // A request is held once, unlike a transaction.
         let mut load = service.write_load();
         load.bytes += self.unproposed.bytes as u64 / 2;
-        load.count += self.unproposed.count;
+        load.small_bytes += self.unproposed.small_bytes;
 
         load.exceeds_room() && load.stops(op, held_size(op, &request.body, auth), has_more_than)
     }

@@ -98,6 +98,8 @@ pub enum Due {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Weights {
     pub txn: usize,
+    /// The part of `txn` that small writes take.
+    pub small: usize,
     pub own_request: usize,
 }
 
@@ -207,6 +209,7 @@ impl Flight {
         self.txns.push_back(proposed);
         self.weights.push_back(weights);
         self.total.txn += weights.txn;
+        self.total.small += weights.small;
         self.total.own_request += weights.own_request;
     }
 
@@ -428,6 +431,7 @@ impl Flight {
 
         let weights = self.weights.pop_front().expect("each transaction has one");
         self.total.txn -= weights.txn;
+        self.total.small -= weights.small;
         self.total.own_request -= weights.own_request;
 
         self.applied = zxid;

@@ -113,6 +113,7 @@ impl Service {
     pub(crate) fn write_load(&self) -> WriteLoad {
         WriteLoad {
             bytes: self.flight.weights().txn as u64,
+            small_bytes: self.flight.weights().small,
             count: self.flight.transaction_count(),
             // A transaction is held both decoded and encoded.
             room: self.clients.writes_room / 2,

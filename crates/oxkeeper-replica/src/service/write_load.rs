@@ -1,20 +1,43 @@
 //! Decides which writes of a ZooKeeper learner to stop when those in flight fill their memory.
 
 use super::space::SMALL_WRITE_BYTES;
-use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, weight};
+use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, txn_weight, weight};
+use crate::pipeline::flight::Weights;
 use oxkeeper_types::OpCode;
 
-/// The small writes of light sessions take little memory, unless they exceed what two learners forward
-/// by default.
-const SMALL_WRITES_MAX: usize = 2 * DEFAULT_OUTSTANDING_LIMIT;
+/// What a learner's default queue can hold in small writes. Up to this much, large writes have caused
+/// the load, and only they are stopped.
+const SMALL_LOAD_MAX: usize = DEFAULT_OUTSTANDING_LIMIT * SMALL_WRITE_BYTES;
 
 /// A session is light with up to this much in flight.
-const PIPELINE_SHARE_MIN: usize = 8 * SMALL_WRITE_BYTES;
+const LIGHT_SESSION_BYTES: usize = 8 * SMALL_WRITE_BYTES;
+
+/// What a request or a transaction of this encoded size and weight adds to [`WriteLoad::small_bytes`].
+#[inline]
+pub(crate) fn small_weight(encoded_bytes: usize, of_it: usize) -> usize {
+    // A transaction's header makes it longer than its request.
+    if encoded_bytes <= weight(SMALL_WRITE_BYTES) {
+        of_it
+    } else {
+        0
+    }
+}
+
+#[inline]
+pub(crate) fn weights_of(txn: &[u8], own_request: usize) -> Weights {
+    let weight = txn_weight(txn);
+    Weights {
+        txn: weight,
+        small: small_weight(txn.len(), weight),
+        own_request,
+    }
+}
 
 /// The writes in flight, and the room for them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteLoad {
     pub bytes: u64,
+    pub small_bytes: usize,
     pub count: usize,
     pub room: u64,
 }
@@ -27,7 +50,8 @@ impl WriteLoad {
 
     /// Whether there would be no memory left even if all transactions were errors.
     pub(crate) fn is_full_of_errors(self) -> bool {
-        self.count > SMALL_WRITES_MAX && (self.count * weight(0)) as u64 > self.hard_limit()
+        let bytes = self.count * weight(0);
+        bytes > SMALL_LOAD_MAX && bytes as u64 > self.hard_limit()
     }
 
     fn hard_limit(self) -> u64 {
@@ -48,15 +72,16 @@ impl WriteLoad {
             return false;
         }
 
-        let left = self.hard_limit().saturating_sub(self.bytes);
-        let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let is_full = self.bytes > self.hard_limit();
         if bytes > SMALL_WRITE_BYTES {
-            return left == 0 || has_session_more_than(share(self.room / 16));
+            let share = usize::try_from(self.room / 16).unwrap_or(usize::MAX);
+            return is_full || has_session_more_than(share);
         }
 
         // A denial is a transaction too, so it saves nothing on a lone write as short as a delete.
-        let is_among_too_many = left == 0 && self.count > SMALL_WRITES_MAX && bytes > weight(0);
-        is_among_too_many || has_session_more_than(share(left / 8).max(PIPELINE_SHARE_MIN))
+        is_full
+            && self.small_bytes > SMALL_LOAD_MAX
+            && (bytes > weight(0) || has_session_more_than(LIGHT_SESSION_BYTES))
     }
 }
 
@@ -64,33 +89,47 @@ impl WriteLoad {
 mod tests {
     use super::*;
 
+    const MIB: usize = 1 << 20;
+
+    fn load(mib: u64, small_mib: usize, count: usize) -> WriteLoad {
+        WriteLoad {
+            bytes: mib << 20,
+            small_bytes: small_mib * MIB,
+            count,
+            room: 16 << 20,
+        }
+    }
+
     #[test]
-    fn heavy_sessions_are_stopped_first_and_lone_small_writes_last() {
-        const MIB: usize = 1 << 20;
+    fn heavy_sessions_are_stopped_first_and_small_writes_only_for_their_own_load() {
         let cases = [
-            // The load's MiB and count, the write, what its session has in flight, and the result.
-            (17, 100, OpCode::SetData, 5000, MIB, false),
-            (17, 100, OpCode::SetData, 5000, 2 * MIB, true),
-            (25, 100, OpCode::SetData, 5000, 0, true),
-            (17, 100, OpCode::SetData, 4000, MIB / 2, false),
-            (17, 100, OpCode::SetData, 4000, MIB, true),
-            (23, 100, OpCode::SetData, 4000, MIB / 2, true),
-            (25, 2000, OpCode::SetData, 4000, 30_000, false),
-            (25, 2000, OpCode::Delete, 100, 40_000, true),
-            (25, 2001, OpCode::SetData, 4000, 0, true),
-            (25, 2001, OpCode::Delete, 100, 0, false),
-            (25, 2001, OpCode::CloseSession, 0, 2 * MIB, false),
-            (25, 2001, OpCode::CreateSession, 4, 0, false),
+            // The MiB of all and of small writes, the write, what its session has, and the result.
+            (17, 0, OpCode::SetData, 5000, MIB, false),
+            (17, 0, OpCode::SetData, 5000, 2 * MIB, true),
+            (25, 0, OpCode::SetData, 5000, 0, true),
+            (25, 3, OpCode::SetData, 4000, 2 * MIB, false),
+            (17, 17, OpCode::SetData, 4000, 2 * MIB, false),
+            (25, 5, OpCode::SetData, 4000, 0, true),
+            (25, 25, OpCode::Delete, 100, 1000, false),
+            (25, 25, OpCode::Delete, 100, MIB, true),
+            (25, 25, OpCode::CloseSession, 0, 2 * MIB, false),
+            (25, 25, OpCode::CreateSession, 4, 2 * MIB, false),
         ];
 
-        for case @ (mib, count, op, bytes, of_session, expected) in cases {
-            let load = WriteLoad {
-                bytes: mib << 20,
-                count,
-                room: 16 << 20,
-            };
-            let is_stopped = load.stops(op, bytes, |share| of_session > share);
+        for case @ (mib, small_mib, op, bytes, of_session, expected) in cases {
+            let is_stopped = load(mib, small_mib, 0).stops(op, bytes, |share| of_session > share);
             assert_eq!(is_stopped, expected, "{case:?}");
         }
+    }
+
+    #[test]
+    fn default_queues_never_fill_the_memory_with_errors() {
+        let without_room = WriteLoad {
+            room: 0,
+            ..load(25, 25, 10_000)
+        };
+        assert!(!without_room.is_full_of_errors());
+        assert!(!load(25, 25, 90_000).is_full_of_errors());
+        assert!(load(25, 25, 100_000).is_full_of_errors());
     }
 }
