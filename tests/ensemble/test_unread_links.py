@@ -108,7 +108,7 @@ def test_watches_wait_for_the_memory_of_a_stalled_followers_backlog(scope, way):
     def has_waited():
         """The watcher's own write may find the disk's queue full first."""
         waits = follower.request("/metrics").by_label("oxkeeper_request_waits_total")
-        return waits["buffers"] + waits["window"]
+        return waits["buffers"] + waits["window"] * (way == "behind_a_write")
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         watching = pool.submit(set_watches)
