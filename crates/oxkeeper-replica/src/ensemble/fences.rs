@@ -42,7 +42,7 @@ pub(super) fn queued_max(outstanding_limit: usize, tree: &Tree) -> usize {
 pub(super) struct Revalidation {
     pub session: SessionId,
     pub timeout: Millis,
-    /// The session's owner when it arrived.
+    /// The session's owner when it arrived, unless the session has resumed since.
     pub owner: Option<Speaker>,
 }
 
@@ -130,6 +130,16 @@ impl Fences {
         }
         drain.waiting.push(revalidation);
         true
+    }
+
+    /// The session has resumed, so its REVALIDATEs that still wait are stale, even if it has returned
+    /// to its earlier owner. They keep waiting: ZooKeeper would take an early response for that of the
+    /// client's next connection, whose first writes would then fail and whose later ones succeed.
+    pub(super) fn on_resumed(&mut self, session: SessionId) {
+        let waiting = self.drains.values_mut().flat_map(|it| &mut it.waiting);
+        for revalidation in waiting.filter(|it| it.session == session) {
+            revalidation.owner = None;
+        }
     }
 
     #[inline]
@@ -314,6 +324,22 @@ mod tests {
 
         let mut passes = || !fences.on_request(LINK, OTHER, 0, &[]).is_empty();
         assert!((1..QUEUED_REQUESTS_MAX).all(|_| !passes()));
+    }
+
+    #[test]
+    fn a_later_resumption_makes_a_revalidation_stale_and_does_not_release_it() {
+        let owned = |session| Revalidation {
+            owner: Some(Speaker::Learner(LinkId(2))),
+            ..of(session)
+        };
+        let mut fences = Fences::default();
+        fences.raise(LINK, FENCED, 2, |_, _| true);
+        assert!(fences.hold(LINK, owned(FENCED), true) && fences.hold(LINK, owned(OTHER), true));
+
+        fences.on_resumed(FENCED);
+        let mut released = || fences.on_request(LINK, SessionId(3), 0, &[]);
+        assert_eq!(released(), []);
+        assert_eq!(released(), [of(FENCED), owned(OTHER)]);
     }
 
     #[test]

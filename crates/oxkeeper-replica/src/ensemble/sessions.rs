@@ -129,6 +129,7 @@ impl Ensemble {
         if is_newest {
             let sessions = service.clients.sessions_mut();
             sessions.assign(session, timeout, learner, cx.now.monotonic);
+            self.fences.on_resumed(session);
         }
 
         let response = Revalidate::Answer { session, valid };
