@@ -190,8 +190,8 @@ def test_a_zookeeper_follower_whose_errors_alone_would_fill_the_leader_is_discon
     assert leader.peak_mib() < LIMIT_MIB
 
 
-@pytest.mark.needs("zookeeper")
-def test_a_fence_outlasts_a_long_queue_of_a_zookeeper_follower(scope):
+def start_with_a_fence(scope):
+    """Returns a ZooKeeper follower, the full leader, and a client of the follower whose write was denied."""
     cluster = Cluster(scope).configure("joo", *SETTINGS, "globalOutstandingLimit=100000", own_hosts=True)
     for server in cluster.servers[1:]:
         server.configure(f"memoryLimitInMb={LIMIT_MIB}")
@@ -200,35 +200,63 @@ def test_a_fence_outlasts_a_long_queue_of_a_zookeeper_follower(scope):
     bulk.pipeline([wire.create("/value", b"x"), wire.create("/padding", bytes(1000))])
     assert any(bulk.one(wire.create(f"/node-{n}", bytes(50_000))) for n in range(40 * LIMIT_MIB))
 
-    def resume(client):
-        client.disconnect()
-        resumed = zookeeper.client(wait=False, resume=client, timeout_ms=600_000)
-        resumed.socket.settimeout(300)
-        resumed.await_session()
-        return resumed
-
     # The owner of an ephemeral node is denied, not refused, once it has used up its share of the reserve.
     denied = zookeeper.client(timeout_ms=600_000)
     denied.create("/lock", ephemeral=True)
     assert is_refused(lambda: [denied.one(wire.create(f"/share-{n}", bytes(3500))) for n in range(2000)])
-    denied = resume(denied)
+    denied.disconnect()
+    return zookeeper, leader, denied
 
-    def enqueue(client, requests):
-        """The follower has read them when it returns, and its slow link keeps them in its queue."""
-        total = zookeeper.mntr("packets_received") + client.send(requests)
-        wait("the follower to read them", lambda: zookeeper.mntr("packets_received") >= total)
 
+def begin_resuming(server, client):
+    resumed = server.client(wait=False, resume=client, timeout_ms=600_000)
+    resumed.socket.settimeout(300)
+    return resumed
+
+
+def enqueue(zookeeper, client, requests):
+    """The follower has read them when it returns, and a slow link keeps them in its queue."""
+    total = zookeeper.mntr("packets_received") + client.send(requests)
+    wait("the follower to read them", lambda: zookeeper.mntr("packets_received") >= total)
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_fence_outlasts_a_long_queue_of_a_zookeeper_follower(scope):
+    zookeeper, leader, denied = start_with_a_fence(scope)
+    denied = begin_resuming(zookeeper, denied)
+    denied.await_session()
     other = zookeeper.client(timeout_ms=600_000)
+
     leader.host.limit_download([zookeeper.host], 2_000_000)
-    enqueue(other, [wire.set_data("/missing", bytes(700_000))] * 12)
-    enqueue(denied, [wire.create("/denied", bytes(3500))])
-    enqueue(other, [wire.set_data("/padding", bytes(1000))] * 12_000)
+    enqueue(zookeeper, other, [wire.set_data("/missing", bytes(700_000))] * 12)
+    enqueue(zookeeper, denied, [wire.create("/denied", bytes(3500))])
+    enqueue(zookeeper, other, [wire.set_data("/padding", bytes(1000))] * 12_000)
     with contextlib.suppress(OSError):
         denied.run([wire.set_data("/value", b"y")])
+    denied.disconnect()
 
-    resumed = resume(denied)
+    resumed = begin_resuming(zookeeper, denied)
+    resumed.await_session()
     equal(version(resumed), 0)
     assert not resumed.exists("/denied")
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_client_whose_old_connection_ends_during_a_fence_gets_its_session(scope):
+    zookeeper, leader, denied = start_with_a_fence(scope)
+    old = leader.client(resume=denied, timeout_ms=600_000)
+    other = zookeeper.client(timeout_ms=600_000)
+    before = leader.mntr("proposal_count")
+
+    leader.host.limit_download([zookeeper.host], 2_000_000)
+    enqueue(zookeeper, other, [wire.set_data("/padding", bytes(1000))] * 12_000)
+    resumed = begin_resuming(zookeeper, old)
+    # Its handshake overtakes the queue, but not the socket.
+    wait("most of the queue", lambda: leader.mntr("proposal_count") > before + 8000)
+    old.disconnect()
+
+    resumed.await_session()
+    equal(resumed.one(wire.set_data("/value", b"y")), 0)
 
 
 @pytest.mark.needs("zookeeper")

@@ -490,9 +490,11 @@ impl Replica {
         match (admission, &mut self.ensemble) {
             (Some(ConnectAction::CreateSession(write)), _) => self.propose_own(cx, write),
             (Some(ConnectAction::MoveRecord { session, origin }), Some(ensemble)) => {
+                ensemble.on_own_resumption(session);
                 ensemble.record_move(cx, &mut self.service, session, origin);
             }
             (Some(ConnectAction::Confirmation { session, handshake }), Some(ensemble)) => {
+                ensemble.on_own_resumption(session);
                 ensemble.confirm_resumption(cx, &mut self.service, session, handshake);
             }
             _ => {}

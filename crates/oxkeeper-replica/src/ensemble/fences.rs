@@ -11,7 +11,6 @@
 //! *clear probe*. On a long link, other clients' requests can exceed that without a backlog.
 
 use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, identity_bytes};
-use crate::session::Speaker;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Id, Millis, SessionId};
 use oxkeeper_zab::LinkId;
@@ -42,8 +41,8 @@ pub(super) fn queued_max(outstanding_limit: usize, tree: &Tree) -> usize {
 pub(super) struct Revalidation {
     pub session: SessionId,
     pub timeout: Millis,
-    /// The session's owner when it arrived, unless the session has resumed since.
-    pub owner: Option<Speaker>,
+    /// Its client has since asked another member for the session.
+    pub is_superseded: bool,
 }
 
 /// The wait for one learner's queue.
@@ -132,13 +131,13 @@ impl Fences {
         true
     }
 
-    /// The session has resumed, so its REVALIDATEs that still wait are stale, even if it has returned
-    /// to its earlier owner. They keep waiting: ZooKeeper would take an early response for that of the
-    /// client's next connection, whose first writes would then fail and whose later ones succeed.
-    pub(super) fn on_resumed(&mut self, session: SessionId) {
-        let waiting = self.drains.values_mut().flat_map(|it| &mut it.waiting);
-        for revalidation in waiting.filter(|it| it.session == session) {
-            revalidation.owner = None;
+    /// A client asks for its session on `link`, or on this server. Its REVALIDATEs on other links are
+    /// then stale, but keep waiting: ZooKeeper would take an early response for that of the client's
+    /// next connection, whose first writes would then fail and whose later ones succeed.
+    pub(super) fn supersede(&mut self, session: SessionId, link: Option<LinkId>) {
+        let others = self.drains.iter_mut().filter(|(of, _)| Some(**of) != link);
+        for revalidation in others.flat_map(|(_, drain)| &mut drain.waiting) {
+            revalidation.is_superseded |= revalidation.session == session;
         }
     }
 
@@ -251,7 +250,7 @@ mod tests {
         Revalidation {
             session,
             timeout: Millis(4000),
-            owner: None,
+            is_superseded: false,
         }
     }
 
@@ -327,19 +326,15 @@ mod tests {
     }
 
     #[test]
-    fn a_later_resumption_makes_a_revalidation_stale_and_does_not_release_it() {
-        let owned = |session| Revalidation {
-            owner: Some(Speaker::Learner(LinkId(2))),
-            ..of(session)
-        };
-        let mut fences = Fences::default();
-        fences.raise(LINK, FENCED, 2, |_, _| true);
-        assert!(fences.hold(LINK, owned(FENCED), true) && fences.hold(LINK, owned(OTHER), true));
+    fn only_a_later_request_elsewhere_supersedes_a_revalidation() {
+        for (link, expected) in [(Some(LINK), false), (Some(LinkId(2)), true), (None, true)] {
+            let mut fences = waiting();
+            fences.supersede(FENCED, link);
+            fences.hold(LINK, of(FENCED), true);
 
-        fences.on_resumed(FENCED);
-        let mut released = || fences.on_request(LINK, SessionId(3), 0, &[]);
-        assert_eq!(released(), []);
-        assert_eq!(released(), [of(FENCED), owned(OTHER)]);
+            let superseded = fences.lift(LINK).into_iter().map(|it| it.is_superseded);
+            assert_eq!(Vec::from_iter(superseded), [expected, false, false]);
+        }
     }
 
     #[test]

@@ -43,19 +43,25 @@ impl Ensemble {
         session: SessionId,
         timeout: Millis,
     ) {
-        let sessions = service.clients.sessions_mut();
+        self.fences.supersede(session, Some(link));
         let revalidation = Revalidation {
             session,
             timeout,
-            owner: sessions.open(session).and_then(|live| live.speaker),
+            is_superseded: false,
         };
 
         let keeps_order = self.consensus.zab().has_observer_masters();
         if self.fences.hold(link, revalidation, keeps_order) {
+            let sessions = service.clients.sessions_mut();
             sessions.touch_global(session, cx.now.monotonic);
         } else {
             self.revalidate(cx, service, link, revalidation);
         }
+    }
+
+    /// On the leader: a client resumes its session on one of this server's connections.
+    pub(crate) fn on_own_resumption(&mut self, session: SessionId) {
+        self.fences.supersede(session, None);
     }
 
     /// Shows a learner's request or PING response to the [fences](super::fences), and processes the
@@ -117,19 +123,17 @@ impl Ensemble {
         Revalidation {
             session,
             timeout,
-            owner,
+            is_superseded,
         }: Revalidation,
     ) {
-        let live = service.clients.sessions().open(session);
-        let valid = live.is_some();
+        let valid = service.clients.sessions().open(session).is_some();
         let learner = Some(Speaker::Learner(link));
 
         // The client may have moved on while a fence held this request back.
-        let is_newest = live.is_some_and(|live| [owner, learner].contains(&live.speaker));
+        let is_newest = valid && !is_superseded;
         if is_newest {
             let sessions = service.clients.sessions_mut();
             sessions.assign(session, timeout, learner, cx.now.monotonic);
-            self.fences.on_resumed(session);
         }
 
         let response = Revalidate::Answer { session, valid };

@@ -159,7 +159,7 @@ impl Ensemble {
                 let revalidation = Revalidation {
                     session,
                     timeout,
-                    owner: None,
+                    is_superseded: false,
                 };
 
                 let is_held = self.unproposed.hold(observer, revalidation)
@@ -263,7 +263,7 @@ mod tests {
         let revalidation = Revalidation {
             session,
             timeout: Millis(4000),
-            owner: None,
+            is_superseded: false,
         };
 
         let mut unproposed = Unproposed::default();

@@ -1,8 +1,9 @@
 //! Decides which writes of a ZooKeeper learner to stop when those in flight fill their memory.
 
 use super::space::SMALL_WRITE_BYTES;
-use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, txn_weight, weight};
+use crate::interface::footprint::{DEFAULT_OUTSTANDING_LIMIT, parts_weight, txn_weight, weight};
 use crate::pipeline::flight::Weights;
+use oxkeeper_proto::internal::multi_parts;
 use oxkeeper_types::OpCode;
 
 /// What a learner's default queue can hold in small writes. Up to this much, large writes have caused
@@ -12,11 +13,12 @@ const SMALL_LOAD_MAX: usize = DEFAULT_OUTSTANDING_LIMIT * SMALL_WRITE_BYTES;
 /// A session is light with up to this much in flight.
 const LIGHT_SESSION_BYTES: usize = 8 * SMALL_WRITE_BYTES;
 
-/// What a request or a transaction of this encoded size and weight adds to [`WriteLoad::small_bytes`].
+/// What a request or a transaction adds to [`WriteLoad::small_bytes`], if its weight is `of_it`.
+/// As for [`WriteLoad::stops`], `bytes` counts the parts of a multi, but not a decoded ACL.
 #[inline]
-pub(crate) fn small_weight(encoded_bytes: usize, of_it: usize) -> usize {
+pub(crate) fn small_weight(bytes: usize, of_it: usize) -> usize {
     // A transaction's header makes it longer than its request.
-    if encoded_bytes <= weight(SMALL_WRITE_BYTES) {
+    if bytes <= weight(SMALL_WRITE_BYTES) {
         of_it
     } else {
         0
@@ -28,7 +30,7 @@ pub(crate) fn weights_of(txn: &[u8], own_request: usize) -> Weights {
     let weight = txn_weight(txn);
     Weights {
         txn: weight,
-        small: small_weight(txn.len(), weight),
+        small: small_weight(txn.len() + parts_weight(multi_parts(txn)), weight),
         own_request,
     }
 }
@@ -88,6 +90,9 @@ impl WriteLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_launcher::records;
+    use oxkeeper_proto::txn::Txn;
+    use oxkeeper_types::{SessionId, Zxid};
 
     const MIB: usize = 1 << 20;
 
@@ -120,6 +125,18 @@ mod tests {
             let is_stopped = load(mib, small_mib, 0).stops(op, bytes, |share| of_session > share);
             assert_eq!(is_stopped, expected, "{case:?}");
         }
+    }
+
+    #[test]
+    fn a_short_multi_of_many_parts_is_no_small_write() {
+        let is_small = |parts| {
+            let txn = Txn::Multi(vec![Txn::Error { code: 0 }; parts]);
+            let mut encoded = Vec::new();
+            records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
+            assert!(encoded.len() < SMALL_WRITE_BYTES);
+            weights_of(&encoded, 0).small > 0
+        };
+        assert!(is_small(10) && !is_small(150));
     }
 
     #[test]
