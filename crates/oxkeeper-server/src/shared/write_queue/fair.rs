@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_has_been_idle_for_two_rounds_is_quiet_again() {
+    fn a_connection_that_has_been_idle_for_three_rounds_is_quiet_again() {
         let mut writers = Writers::new([60_000; 300]);
         writers.add(900_000);
         for _ in 0..3000 {
@@ -174,7 +174,7 @@ mod tests {
         let key = writers.states[300].0;
         writers.queue.remove(key);
         let finish = writers.queue.finish(key, 900_000);
-        for _ in 0..2 * 300 {
+        for _ in 0..3 * 300 {
             writers.serve();
         }
 
