@@ -164,22 +164,26 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_has_been_idle_for_three_rounds_is_quiet_again() {
-        let mut writers = Writers::new([60_000; 300]);
-        writers.add(900_000);
-        for _ in 0..3000 {
-            writers.serve();
-        }
+    fn a_connection_that_has_been_idle_for_three_rounds_waits_like_a_new_one() {
+        let [new, idle] = [false, true].map(|has_written| {
+            let mut writers = Writers::new([60_000; 300]);
+            writers.add(900_000);
+            for _ in 0..3000 {
+                writers.serve();
+            }
 
-        let key = writers.states[300].0;
-        writers.queue.remove(key);
-        let finish = writers.queue.finish(key, 900_000);
-        for _ in 0..3 * 300 {
-            writers.serve();
-        }
+            let key = writers.states[300].0;
+            writers.queue.remove(key);
+            let finish = writers.queue.finish(key, 900_000);
+            for _ in 0..3 * 300 {
+                writers.serve();
+            }
 
-        writers.queue.push(finish, 900_000, 300);
-        assert_eq!(writers.wait_of(300), 0);
+            let last_finish = if has_written { finish } else { 0 };
+            writers.queue.push(last_finish, 900_000, 300);
+            writers.wait_of(300)
+        });
+        assert_eq!(idle, new);
     }
 
     #[test]
