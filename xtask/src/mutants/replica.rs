@@ -151,8 +151,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/sessions.rs",
-            "let valid = «live.is_some()»;",
-            "true",
+            "Revalidate::Answer { session, «valid» };",
+            "valid: true",
         )],
     },
     Mutant {
