@@ -162,7 +162,7 @@ impl Connection {
 
         if is_crowded
             && served.is_some_and(|(done, _)| is_watch_denied(done))
-            && self.may_wait(pass)
+            && self.may_wait(pass.now)
         {
             out.truncate(start);
             return Err(Wait::Buffers.into());
@@ -196,10 +196,6 @@ impl Connection {
         Ok(())
     }
 
-    fn may_wait(&self, pass: Pass) -> bool {
-        self.flow.waited(pass.now) < wait_max(self.link.timeout())
-    }
-
     /// A setWatches is measured before it is served, because a second attempt would lose the events
     /// that the first has found. It does not wait for other input, which is freed by serving it.
     #[cold]
@@ -211,7 +207,7 @@ impl Connection {
         pass: Pass,
     ) -> Result<(), Stop> {
         if port.core.memory.do_writes_crowd_watches()
-            && self.may_wait(pass)
+            && self.may_wait(pass.now)
             && lock(&port.serving.watches).denies_restore(request)
         {
             return Err(Wait::Buffers.into());

@@ -225,7 +225,7 @@ impl Connection {
             is_throttled: has_throttle && port.outstanding.load(Relaxed) >= options.requests_max,
             pause,
             is_heavy_writer: has_pause && self.flow.is_heavy_writer(now),
-            is_overdue: has_pause && self.flow.waited(now) >= wait_max(self.link.timeout()),
+            is_overdue: has_pause && !self.may_wait(now),
             is_disk_behind: port.serving.history.backlog.room_for_clients() == 0,
             queue: self.flow.standing_in(&port.core.writes),
         };
@@ -256,6 +256,12 @@ impl Connection {
     #[inline]
     fn stalled_for(&self, op: OpCode, now: Millis) -> Option<Millis> {
         (self.flow.is_stalled() && op != OpCode::CloseSession).then(|| self.flow.waited(now))
+    }
+
+    /// Whether the next request has waited for less than [`wait_max`].
+    #[inline]
+    pub(super) fn may_wait(&self, now: Millis) -> bool {
+        self.flow.waited(now) < wait_max(self.link.timeout())
     }
 
     /// Records that the next request waits. The caller holds no lock.
@@ -357,7 +363,7 @@ impl Connection {
 
         if growth.is_some_and(|bytes| !memory.have_buffers_room_for(bytes)) {
             let now = port.serving.clock.monotonic();
-            if self.flow.waited(now) < wait_max(self.link.timeout()) {
+            if self.may_wait(now) {
                 self.wait(port, scratch, Wait::Buffers, self.begin_pass(port, now, 0));
                 return None;
             }
