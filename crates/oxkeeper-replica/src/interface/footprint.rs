@@ -135,6 +135,9 @@ pub struct Footprint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_launcher::records;
+    use oxkeeper_proto::txn::Txn;
+    use oxkeeper_types::{SessionId, Zxid};
 
     #[test]
     fn a_multi_counts_for_each_of_its_parts() {
@@ -144,6 +147,11 @@ mod tests {
 
         assert_eq!(request_weight(OpCode::Multi, &body, &[]), expected);
         assert_eq!(request_weight(OpCode::SetData, &body, &[]), weight(1900));
+
+        let txn = Txn::Multi(vec![Txn::Error { code: 0 }; 100]);
+        let mut encoded = Vec::new();
+        records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
+        assert_eq!(txn_weight(&encoded), encoded.len() + 101 * OVERHEAD_BYTES);
     }
 
     #[test]
