@@ -151,8 +151,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/sessions.rs",
-            "Revalidate::Answer { session, «valid» };",
-            "valid: true",
+            "let valid = «service.clients.sessions().open(session).is_some()»;",
+            "true",
         )],
     },
     Mutant {
