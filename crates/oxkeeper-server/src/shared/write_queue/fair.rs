@@ -1,4 +1,4 @@
-//! Orders the waiting writes so that connections get equal numbers of bytes (start-time fair
+//! Orders the waiting writes in favour of connections that have written little (start-time fair
 //! queueing, Goyal, Vin and Cheng 1996).
 //!
 //! Time is virtual: it counts the bytes that each waiting connection has been due. A write starts
@@ -6,7 +6,9 @@
 //! whatever the size of its write.
 //!
 //! A connection's debt and its credit are limited to one average write. No write therefore waits for
-//! more than about three times what was waiting when it arrived.
+//! more than about three times what was waiting when it arrived. The price is that large writers get
+//! more bytes than the others. If they keep writing, time outruns the waiting writes, which are then
+//! served in their order of arrival.
 
 use std::collections::BTreeMap;
 
