@@ -5,18 +5,23 @@
 //! where its connection's last one finished, so a connection that has written little goes first,
 //! whatever the size of its write.
 //!
-//! A connection's debt and its credit are limited to one average write. No write therefore waits for
-//! more than about three times what was waiting when it arrived. The price is that large writers get
-//! more bytes than the others. If they keep writing, time outruns the waiting writes, which are then
-//! served in their order of arrival.
+//! A connection's debt is limited to one average write. A write therefore usually waits for less than
+//! three *rounds*, or three times the bytes in the queue. The price is that large writers get more
+//! bytes than the others.
 
 use std::collections::BTreeMap;
+
+/// A new or idle connection starts this part of an average write before the present. Without any
+/// credit it would wait for a crowd that moves in step, and with more the others would wait longer.
+const CREDIT_DIVISOR: u64 = 4;
 
 /// A write's place: its virtual start, and its order of arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Key {
     pub start: u64,
     number: u64,
+    /// Its connection is new or has been idle, so it starts as early as any write can.
+    has_full_credit: bool,
 }
 
 #[derive(Debug)]
@@ -65,10 +70,11 @@ impl<T> FairQueue<T> {
         self.arrivals += 1;
 
         let average = (self.bytes / (self.len() + 1)) as u64;
-        let earliest = self.now.saturating_sub(average);
+        let earliest = self.now.saturating_sub(average / CREDIT_DIVISOR);
         let key = Key {
             start: last_finish.clamp(earliest, self.now + average),
             number: self.arrivals,
+            has_full_credit: last_finish <= earliest,
         };
         self.waiting.insert(key, (bytes, owner));
         key
@@ -80,8 +86,12 @@ impl<T> FairQueue<T> {
         let (key, (bytes, owner)) = self.waiting.pop_first()?;
         self.bytes -= bytes;
 
-        // Time passes even while only new connections are served, which all start at once.
-        self.now = key.start.max(self.now + bytes.div_ceil(count) as u64);
+        // Time must pass while only new connections are served, which all start at once. If it passed
+        // for the others too, it would outrun them, because a large write is not charged in full.
+        if key.has_full_credit {
+            self.now += bytes.div_ceil(count) as u64;
+        }
+        self.now = self.now.max(key.start);
         Some((bytes, owner))
     }
 
@@ -95,6 +105,7 @@ impl<T> FairQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_types::internal::Rng;
 
     /// Connections that always have another write waiting.
     struct Writers {
@@ -166,26 +177,72 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_has_been_idle_for_three_rounds_waits_like_a_new_one() {
-        let [new, idle] = [false, true].map(|has_written| {
-            let mut writers = Writers::new([60_000; 300]);
-            writers.add(900_000);
-            for _ in 0..3000 {
+    fn a_quiet_connection_passes_steady_writers_of_any_sizes() {
+        let crowds = [
+            vec![(60_000, 300), (900_000, 1)],
+            vec![(60_000, 5), (900_000, 1)],
+            vec![(60_000, 50), (900_000, 50)],
+            vec![(1000, 100), (30_000, 30), (900_000, 10)],
+        ];
+
+        for crowd in crowds {
+            let sizes = crowd.iter().flat_map(|&(bytes, count)| vec![bytes; count]);
+            let mut writers = Writers::new(sizes);
+            for _ in 0..100_000 {
                 writers.serve();
             }
 
-            let key = writers.states[300].0;
-            writers.queue.remove(key);
-            let finish = writers.queue.finish(key, 900_000);
-            for _ in 0..3 * 300 {
-                writers.serve();
-            }
+            writers.add(1000);
+            assert_eq!(writers.wait_of(writers.states.len() - 1), 0, "{crowd:?}");
+        }
+    }
 
-            let last_finish = if has_written { finish } else { 0 };
-            writers.queue.push(last_finish, 900_000, 300);
-            writers.wait_of(300)
-        });
-        assert_eq!(idle, new);
+    #[test]
+    fn a_connection_that_has_been_idle_for_three_rounds_passes_the_crowd_again() {
+        let mut writers = Writers::new([60_000; 300]);
+        writers.add(900_000);
+        for _ in 0..3000 {
+            writers.serve();
+        }
+
+        let key = writers.states[300].0;
+        writers.queue.remove(key);
+        let finish = writers.queue.finish(key, 900_000);
+        for _ in 0..3 * 300 {
+            writers.serve();
+        }
+
+        writers.queue.push(finish, 900_000, 300);
+        assert_eq!(writers.wait_of(300), 0);
+    }
+
+    #[test]
+    fn no_write_of_a_random_mixture_waits_for_more_than_five_rounds() {
+        for seed in 0..200 {
+            let mut r = Rng::named(seed, "writers");
+            let count = 2 + r.index(60);
+            let sizes = Vec::from_iter((0..count).map(|_| 300 << r.index(12)));
+            let reconnecting = r.index(count);
+            let round: usize = sizes.iter().sum();
+
+            let mut queue = FairQueue::default();
+            let push = |queue: &mut FairQueue<_>, finish, conn: usize| {
+                let last_finish = if conn < reconnecting { 0 } else { finish };
+                queue.push(last_finish, sizes[conn], conn)
+            };
+            let mut waiting = Vec::from_iter((0..count).map(|conn| (push(&mut queue, 0, conn), 0)));
+
+            let mut served = 0;
+            while served < 30 * round {
+                let (bytes, conn) = queue.pop().unwrap();
+                served += bytes;
+                let finish = queue.finish(waiting[conn].0, bytes);
+                waiting[conn] = (push(&mut queue, finish, conn), served);
+
+                let oldest = waiting.iter().map(|(_, since)| *since).min().unwrap();
+                assert!(served - oldest <= 5 * round, "seed {seed}");
+            }
+        }
     }
 
     #[test]
