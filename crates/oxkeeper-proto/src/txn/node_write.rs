@@ -34,21 +34,27 @@ pub fn multi_parts(bytes: &[u8]) -> usize {
 pub fn copied_bytes(bytes: &[u8]) -> usize {
     let mut r = Reader::unbounded(bytes.get(super::TYPE_BYTES.start..).unwrap_or_default());
     let copied = r.int().and_then(|op| {
-        if op != OpCode::Multi.number() {
-            return copied_from_record(op, &mut r);
+        if op == OpCode::Multi.number() {
+            copied_from_parts(&mut r)
+        } else {
+            copied_from_record(op, &mut r)
         }
-
-        sum_over_items(&mut r, |r| {
-            let op = r.int()?;
-            copied_from_record(op, &mut Reader::unbounded(r.buffer()?.unwrap_or_default()))
-        })
     });
     copied.unwrap_or(0)
 }
 
+/// Every write pays for [`copied_bytes`], so its loops are kept out of line.
 type Copied = Result<usize, DecodeError>;
 
-#[inline]
+#[inline(never)]
+fn copied_from_parts(r: &mut Reader) -> Copied {
+    sum_over_items(r, |r| {
+        let op = r.int()?;
+        copied_from_record(op, &mut Reader::unbounded(r.buffer()?.unwrap_or_default()))
+    })
+}
+
+#[inline(always)]
 fn copied_from_record(op: i32, r: &mut Reader) -> Copied {
     use OpCode::*;
 
@@ -60,16 +66,22 @@ fn copied_from_record(op: i32, r: &mut Reader) -> Copied {
         }
         Some(SetAcl) => Ok(copied_text(r)? + copied_acl(r)?),
         Some(SetData | Reconfig | Delete | DeleteContainer | Check) => copied_text(r),
-        Some(CloseSession) => sum_over_items(r, |r| Ok(size_of::<String>() + copied_text(r)?)),
+        Some(CloseSession) => copied_paths(r),
         _ => Ok(0),
     }
 }
 
+#[inline(never)]
 fn copied_acl(r: &mut Reader) -> Copied {
     sum_over_items(r, |r| {
         let _perms = r.int()?;
         Ok(size_of::<Acl>() + copied_text(r)? + copied_text(r)?)
     })
+}
+
+#[inline(never)]
+fn copied_paths(r: &mut Reader) -> Copied {
+    sum_over_items(r, |r| Ok(size_of::<String>() + copied_text(r)?))
 }
 
 #[inline]
