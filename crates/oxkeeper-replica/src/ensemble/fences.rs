@@ -72,6 +72,11 @@ impl Drain {
         self.waiting.iter().any(|other| other.session == session)
     }
 
+    fn restart(&mut self) {
+        self.requests = 0;
+        self.restart_probes();
+    }
+
     fn restart_probes(&mut self) {
         self.probe = None;
         self.clear_since = None;
@@ -104,6 +109,11 @@ impl Fences {
 
         self.queued_max = self.queued_max.max(queued_max);
         self.fenced.insert((link, session));
+
+        // Its REVALIDATE may already wait behind another session's fence, which is about to lift.
+        if let Some(drain) = self.drains.get_mut(&link).filter(|it| it.has(session)) {
+            drain.restart();
+        }
     }
 
     /// Takes the REVALIDATE if it must wait. With `keeps_order`, those of other sessions wait behind
@@ -124,8 +134,7 @@ impl Fences {
         // A client that tries again has added nothing to the queue.
         let drain = self.drains.entry(link).or_default();
         if is_fenced && !drain.has(session) {
-            drain.requests = 0;
-            drain.restart_probes();
+            drain.restart();
         }
         drain.waiting.push(revalidation);
         true
@@ -159,14 +168,17 @@ impl Fences {
         };
 
         // A fenced client that has kept its connection may go on sending syncs for ever.
-        let is_fenced = self.fenced.contains(&(link, session)) && drain.has(session);
-        drain.requests = if is_fenced { 0 } else { drain.requests + 1 };
+        if self.fenced.contains(&(link, session)) && drain.has(session) {
+            drain.restart();
+        } else {
+            drain.requests += 1;
+        }
 
         let is_congested = drain.probe.as_mut().is_some_and(|probe| {
             probe.bytes += REQUEST_HEADER_BYTES + body_bytes + identity_bytes(auth);
             probe.bytes > CLEAR_BYTES_MAX
         });
-        if is_fenced || is_congested {
+        if is_congested {
             drain.restart_probes();
         }
 
@@ -236,6 +248,9 @@ impl Fences {
         waiting
     }
 }
+
+#[cfg(test)]
+mod model;
 
 #[cfg(test)]
 mod tests {
