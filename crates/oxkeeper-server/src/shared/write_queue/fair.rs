@@ -20,8 +20,8 @@ const CREDIT_DIVISOR: u64 = 4;
 pub(super) struct Key {
     pub start: u64,
     number: u64,
-    /// Its connection is new or has been idle, so it starts as early as any write can.
-    has_full_credit: bool,
+    /// It is its connection's first in the queue.
+    is_first: bool,
 }
 
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl<T> FairQueue<T> {
         (key.start + bytes as u64).min(self.now + self.average() as u64)
     }
 
-    /// `last_finish` is that of the connection's last write from this queue.
+    /// `last_finish` is that of the connection's last write from this queue, or 0.
     pub(super) fn push(&mut self, last_finish: u64, bytes: usize, owner: T) -> Key {
         self.bytes += bytes;
         self.arrivals += 1;
@@ -74,7 +74,7 @@ impl<T> FairQueue<T> {
         let key = Key {
             start: last_finish.clamp(earliest, self.now + average),
             number: self.arrivals,
-            has_full_credit: last_finish <= earliest,
+            is_first: last_finish == 0,
         };
         self.waiting.insert(key, (bytes, owner));
         key
@@ -87,8 +87,9 @@ impl<T> FairQueue<T> {
         self.bytes -= bytes;
 
         // Time must pass while only new connections are served, which all start at once. If it passed
-        // for the others too, it would outrun them, because a large write is not charged in full.
-        if key.has_full_credit {
+        // for the others too, it would outrun them: a large write is not charged in full, and `count`
+        // omits the writers that wait for their commits.
+        if key.is_first {
             self.now += bytes.div_ceil(count) as u64;
         }
         self.now = self.now.max(key.start);
@@ -106,6 +107,7 @@ impl<T> FairQueue<T> {
 mod tests {
     use super::*;
     use oxkeeper_types::internal::Rng;
+    use std::collections::VecDeque;
 
     /// Connections that always have another write waiting.
     struct Writers {
@@ -194,6 +196,27 @@ mod tests {
 
             writers.add(1000);
             assert_eq!(writers.wait_of(writers.states.len() - 1), 0, "{crowd:?}");
+        }
+    }
+
+    #[test]
+    fn a_quiet_connection_passes_writers_that_are_away_while_their_writes_commit() {
+        for in_flight in [1, 10, 150, 280] {
+            let mut writers = Writers::new([100_000; 300]);
+            let mut committing = VecDeque::new();
+            for _ in 0..3000 {
+                let (bytes, conn) = writers.queue.pop().unwrap();
+                let finish = writers.queue.finish(writers.states[conn].0, bytes);
+                committing.push_back((conn, finish));
+
+                if committing.len() > in_flight {
+                    let (conn, finish) = committing.pop_front().unwrap();
+                    writers.states[conn].0 = writers.queue.push(finish, bytes, conn);
+                }
+            }
+
+            writers.add(100_000);
+            assert_eq!(writers.wait_of(300), 0, "{in_flight} in flight");
         }
     }
 
