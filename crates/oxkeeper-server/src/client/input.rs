@@ -4,7 +4,7 @@
 //! the end of the wait depends on the client, or the wait is long, the input is read ahead instead.
 
 use oxkeeper_machine::net::TcpStream;
-use oxkeeper_types::OpCode;
+use oxkeeper_types::{Millis, OpCode};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
 use std::ops::RangeInclusive;
@@ -33,6 +33,9 @@ pub(super) struct Input {
     ahead: VecDeque<u8>,
     /// See [`Input::keep_level`].
     level: usize,
+    /// What is still to be read ahead so that the client's send moves, and when that was decided.
+    pub owed: usize,
+    pub owed_since: Millis,
     /// How many of the newest bytes in those two have not been searched for pings.
     unsearched: usize,
     /// More may follow `pending` without an event.
@@ -141,6 +144,7 @@ impl Input {
         if self.ahead.is_empty() {
             self.ahead = VecDeque::new();
             self.level = 0;
+            self.owed = 0;
         }
         Ok(length)
     }
@@ -155,6 +159,10 @@ impl Input {
     pub(super) fn keep_level(&mut self, allowed: usize) -> usize {
         self.level = self.level.max(self.ahead.len().min(allowed));
         self.level.max(allowed)
+    }
+
+    pub(super) fn ahead_bytes(&self) -> usize {
+        self.ahead.len()
     }
 
     /// How much of the input ahead belongs to the next `count` requests. `None` if it has fewer.
@@ -196,6 +204,8 @@ impl Input {
                 _ => break,
             }
         }
+
+        self.owed = self.owed.saturating_sub(result.bytes);
         result
     }
 
@@ -259,17 +269,24 @@ impl Input {
             self.is_readable = true;
         }
 
-        // A large request that is still arriving is not copied each time.
-        let searched = self.ahead.len() - self.unsearched;
-        if complete_frame(self.ahead.range(searched..)).is_none() {
-            return 0;
+        // Only what follows the first ping is copied.
+        let mut searched = self.ahead.len() - self.unsearched;
+        loop {
+            let Some(length) = complete_frame(self.ahead.range(searched..)) else {
+                self.unsearched = self.ahead.len() - searched;
+                return 0;
+            };
+            if is_ping(self.ahead.range(searched + PREFIX_BYTES..searched + length)) {
+                break;
+            }
+            searched += length;
         }
 
         let input = Vec::from(self.ahead.split_off(searched));
         let mut rest = &input[..];
         let mut pings = 0;
         while let Some(length) = complete_frame(rest.iter()) {
-            if is_ping(&rest[PREFIX_BYTES..length]) {
+            if is_ping(rest[PREFIX_BYTES..length].iter()) {
                 pings += 1;
             } else {
                 self.ahead.extend(&rest[..length]);
@@ -311,8 +328,9 @@ fn announced_frame<'a>(mut input: impl Iterator<Item = &'a u8>) -> Option<usize>
     Some(PREFIX_BYTES + length)
 }
 
-fn is_ping(request: &[u8]) -> bool {
-    request.get(XID_BYTES..) == Some(&OpCode::Ping.number().to_be_bytes())
+fn is_ping<'a>(request: impl Iterator<Item = &'a u8>) -> bool {
+    let op = OpCode::Ping.number().to_be_bytes();
+    request.skip(XID_BYTES).eq(&op)
 }
 
 #[cfg(test)]

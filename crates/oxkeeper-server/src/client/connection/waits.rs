@@ -389,9 +389,9 @@ impl Connection {
         let reason = match self.flow.reason() {
             Some(reason @ (Wait::Output | Wait::Pace)) => reason,
             Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
-                if self.input.is_readable =>
+                if self.input.is_readable || self.flow.is_in_queue() =>
             {
-                self.read_ahead_in_stall(port, scratch);
+                self.read_ahead_in_stall(port, scratch, out);
                 return Ok(());
             }
             _ => return Ok(()),
@@ -423,17 +423,22 @@ impl Connection {
         self.flow
             .pacing
             .on_read_ahead(is_full, &self.output.sender.socket, now);
+        self.respond_to_pings(out);
+        Ok(())
+    }
+
+    /// Lets them overtake the requests that wait. Those have passed the check of the lease.
+    fn respond_to_pings(&mut self, out: &mut Vec<u8>) {
         for _ in 0..self.input.take_pings() {
             write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
         }
-        Ok(())
     }
 
     /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
     /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
     /// the send moving, because kazoo gives up on a blocked one after its session timeout divided by
     /// the number of servers.
-    fn read_ahead_in_stall(&mut self, port: &ClientPort, scratch: &mut Buffers) {
+    fn read_ahead_in_stall(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) {
         let Some(blocked_since) = self.flow.blocked_since.map(to_millis) else {
             return;
         };
@@ -451,14 +456,30 @@ impl Connection {
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
-        let periods = (now - blocked_since).0 / (self.link.timeout().0 / SERVERS_MAX).max(1);
         let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
         let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
         let at_once = in_memory
             .min(in_count.unwrap_or(usize::MAX))
             .min(STALL_BYTES_MAX);
-        let wanted = at_once + periods as usize * SEND_WAKING_BYTES;
+
+        // In the queue, its share can be too small to wake it, although its writes proceed.
+        let period = Millis(self.link.timeout().0 / SERVERS_MAX);
+        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
+        let is_due = is_held_back && now - self.input.owed_since >= period;
+        if is_due {
+            self.input.owed = SEND_WAKING_BYTES;
+            self.input.owed_since = now;
+        }
+
+        let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
+
+        // A batch takes many rounds of the queue, where ZooKeeper needs one, and kazoo gives up on a
+        // ping behind it. If the queue does not move, the client must be free to try another server.
+        let is_moving = now - blocked_since < Millis(self.link.timeout().0 / 2);
+        if is_due && is_moving && self.flow.is_in_queue() {
+            self.respond_to_pings(out);
+        }
     }
 
     /// Returns whether it stopped at `bytes_max`.
