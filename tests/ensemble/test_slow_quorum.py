@@ -20,6 +20,7 @@ pytestmark = pytest.mark.needs("network")
 
 SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=600000", "forceSync=no"
 LIMIT_MIB = 64
+FLOOD_WARNING = "it forwards more requests than"
 
 
 def start(scope, layout, *settings):
@@ -175,19 +176,45 @@ def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope, 
     assert acknowledged > 0
 
 
-@pytest.mark.needs("zookeeper")
-def test_a_zookeeper_follower_whose_errors_alone_would_fill_the_leader_is_disconnected(scope):
-    zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=300_000)
+def check_flood_is_disconnected(learner, its_server, leader, others, sessions):
     bulk = leader.client(timeout_ms=600_000)
     bulk.pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(3500))
-    writer = zookeeper.client(timeout_ms=600_000)
+    writers = [learner.client(timeout_ms=600_000) for _ in range(sessions)]
+
+    def send():
+        with contextlib.suppress(OSError):
+            for writer in writers:
+                writer.send([wire.set_data("/value", bytes(8))] * (90_000 // sessions))
 
     with concurrent.futures.ThreadPoolExecutor() as pool, paused(others):
-        pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(100))] * 80_000)
-        wait("the leader's warning", lambda: "it forwards more requests than" in leader.log.read_text())
+        pool.submit(send)
+        wait("the warning", lambda: FLOOD_WARNING in its_server.log.read_text())
+        # ZooKeeper may close only its own direction, which leaves the sender blocked.
+        for writer in writers:
+            with contextlib.suppress(OSError):
+                writer.socket.shutdown(socket.SHUT_WR)
 
-    wait("the follower to serve again", lambda: version(zookeeper.client()) == version(bulk) > 0)
-    assert leader.peak_mib() < LIMIT_MIB
+    wait("the learner to serve again", lambda: version(learner.client()) == version(bulk) > 0)
+    # A cgroup would also charge the sockets' buffers.
+    assert max(its_server.peak_mib(), leader.peak_mib()) < LIMIT_MIB - 4
+
+
+@pytest.mark.needs("zookeeper")
+@pytest.mark.parametrize(("sessions", "is_local"), [(1, False), (900, False), (1, True)], ids=["one", "many", "local"])
+def test_a_zookeeper_follower_that_floods_the_leader_with_tiny_writes_is_disconnected(scope, sessions, is_local):
+    raise_file_limit()
+    settings = "globalOutstandingLimit=300000", "maxClientCnxns=0", f"localSessionsEnabled={str(is_local).lower()}"
+    zookeeper, *others, leader = start(scope, "jooo", *settings).servers
+
+    check_flood_is_disconnected(zookeeper, leader, leader, others, sessions)
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_zookeeper_observer_that_floods_its_master_with_tiny_writes_is_disconnected(scope):
+    *followers, leader, observer = start_with_zookeeper_observer(scope, "oooo", "globalOutstandingLimit=300000").servers
+    master, *others = sorted(followers, key=lambda follower: follower.mntr("synced_observers"), reverse=True)
+
+    check_flood_is_disconnected(observer, master, leader, others, sessions=1)
 
 
 def start_with_a_fence(scope):
@@ -292,9 +319,9 @@ def test_a_writer_on_a_zookeeper_follower_leaves_a_slow_leaders_disk_to_the_othe
         writes.result()
 
 
-def start_with_zookeeper_observer(scope, layout="ooo"):
+def start_with_zookeeper_observer(scope, layout="ooo", *settings):
     cluster = Cluster(scope)
-    cluster.configure(layout, *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
+    cluster.configure(layout, *SETTINGS, *settings, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
     voters = cluster.servers[:-1]
     for voter in voters:
         voter.configure(f"memoryLimitInMb={LIMIT_MIB}")

@@ -7,6 +7,7 @@ mod admitting;
 mod extension;
 mod failover;
 mod fences;
+mod floods;
 mod leader_change;
 mod lease;
 mod leasing;
@@ -21,6 +22,7 @@ use crate::consensus::{Consensus, leader_accepts_envelopes};
 use crate::ensemble::admission::Admission;
 use crate::ensemble::failover::Failover;
 use crate::ensemble::fences::Fences;
+use crate::ensemble::floods::Floods;
 use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::long::LongLease;
 use crate::ensemble::transfer::Transfer;
@@ -60,6 +62,7 @@ pub(crate) struct Ensemble {
     /// On a learner: it has served this leader's epoch before, on another link or before a restart.
     has_rejoined: bool,
     fences: Fences,
+    floods: Floods,
     unproposed: Unproposed,
     /// By due time.
     handshakes: VecDeque<WaitingHandshake>,
@@ -101,6 +104,7 @@ impl Ensemble {
             next_own_ping_at: now,
             has_rejoined: false,
             fences: Fences::default(),
+            floods: Floods::new(),
             unproposed: Unproposed::default(),
             handshakes: VecDeque::new(),
             consensus: Consensus::new(zab, now),
@@ -385,6 +389,7 @@ impl Ensemble {
             self.freezes.clear();
             self.handshakes.clear();
             self.fences = Fences::default();
+            self.floods.clear();
             self.unproposed = Unproposed::default();
             self.proposals.clear();
             service.flight.give_up();

@@ -101,6 +101,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "deferred-sync-ahead-of-read",
             "failover-hides-membership",
             "failover-without-barrier",
+            "fence-lifts-with-another",
             "held-request-not-touched",
             "image-of-the-old-tree",
             "lag-unnoticed",

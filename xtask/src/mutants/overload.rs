@@ -111,6 +111,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
     },
     Mutant {
+        name: "fence-lifts-with-another",
+        what: "a session that is fenced while its REVALIDATE waits gets no wait of its own",
+        like: "a ZooKeeper follower with observerMasterPort",
+        edits: &[(
+            "replica/src/ensemble/fences.rs",
+            ".filter(|it| «it.has(session)»)",
+            "it.has(session) && false",
+        )],
+    },
+    Mutant {
         name: "logged-commit-overtakes",
         what: "a COMMIT that is sent from the log precedes its PROPOSAL",
         like: "",

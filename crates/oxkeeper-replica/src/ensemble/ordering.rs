@@ -20,9 +20,6 @@ use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::{Event, LinkId};
 
-const TOO_MANY_REQUESTS: &str = "it forwards more requests than this leader has memory for. Lower \
-                                 its globalOutstandingLimit, or raise the memory limit";
-
 impl Ensemble {
     /// `None` once the epoch's counter is exhausted. The leader then steps down, and clients retry
     /// under the next one.
@@ -228,10 +225,6 @@ impl Ensemble {
         };
         let verdict = match session_check {
             Ok(()) => service.admit_forwarded(cx, &request, is_origin_oxkeeper),
-            // The rest of a denied pipeline can fill the memory with errors alone.
-            Err(_) if service.write_load().is_full_of_errors() && !is_link_oxkeeper() => {
-                return self.reject(cx, service, link, TOO_MANY_REQUESTS.into());
-            }
             // With an error for each part, it would take the memory that a denial is to save.
             Err(code) if op == OpCode::Multi => {
                 return self.propose_refusal(cx, service, session, xid, code);

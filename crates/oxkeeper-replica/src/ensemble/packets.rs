@@ -7,6 +7,7 @@
 //! | PING | leader | Liveness check | PING with the sessions that were active |
 
 use super::Ensemble;
+use super::floods::TOO_MANY_REQUESTS;
 use crate::clients::Clients;
 use crate::consensus::disarm_imitation;
 use crate::ensemble::lease::LeaseRole;
@@ -58,6 +59,9 @@ impl Ensemble {
             if let Err(error) = self.decode_proposal(cx, service, &packet) {
                 return self.reject(cx, service, link, error.to_string());
             }
+        } else if matches!(packet, Packet::Request { .. }) && self.is_flooded_by(cx, service, link)
+        {
+            return self.reject(cx, service, link, TOO_MANY_REQUESTS.into());
         }
 
         if self.fences.is_waiting() {

@@ -16,7 +16,7 @@ use crate::interface::footprint::held_size;
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::service::shortage::{DROPPED, is_denial};
-use crate::service::write_load::small_weight;
+use crate::service::write_load::{WriteLoad, small_weight};
 use crate::session::connect::timeout_ms;
 use bytes::Bytes;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
@@ -41,6 +41,7 @@ pub(super) fn strip_mark(auth: &[Id]) -> Option<&[Id]> {
 #[derive(Debug, Default)]
 pub(super) struct Unproposed {
     sessions: BTreeMap<SessionId, SessionWrites>,
+    count: usize,
     /// Of their bodies.
     bytes: usize,
     small_bytes: usize,
@@ -61,10 +62,16 @@ impl SessionWrites {
 }
 
 impl Unproposed {
+    #[inline]
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
     fn push(&mut self, observer: LinkId, session: SessionId, xid: Xid, bytes: usize) {
         let session = self.sessions.entry(session).or_default();
         session.writes.push_back((observer, xid, bytes));
         session.bytes += bytes;
+        self.count += 1;
         self.bytes += bytes;
         self.small_bytes += small_weight(bytes, bytes);
     }
@@ -93,6 +100,7 @@ impl Unproposed {
         // The leader proposes in order, so the earlier writes are not waiting either.
         for (.., bytes) in session.writes.drain(..=at) {
             session.bytes -= bytes;
+            self.count -= 1;
             self.bytes -= bytes;
             self.small_bytes -= small_weight(bytes, bytes);
         }
@@ -189,12 +197,17 @@ impl Ensemble {
             rest.is_none_or(|rest| service.flight.has_more_of(session, rest))
         };
 
+        let load = self.write_load(service);
+        load.exceeds_room() && load.stops(op, held_size(op, &request.body, auth), has_more_than)
+    }
+
+    /// Includes the relayed writes.
+    pub(super) fn write_load(&self, service: &Service) -> WriteLoad {
         // A request is held once, unlike a transaction.
         let mut load = service.write_load();
         load.bytes += self.unproposed.bytes as u64 / 2;
         load.small_bytes += self.unproposed.small_bytes;
-
-        load.exceeds_room() && load.stops(op, held_size(op, &request.body, auth), has_more_than)
+        load
     }
 
     /// Sees each transaction that the leader proposes.

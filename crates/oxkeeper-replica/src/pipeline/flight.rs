@@ -176,10 +176,6 @@ impl Flight {
         self.total
     }
 
-    pub(crate) fn transaction_count(&self) -> usize {
-        self.txns.len()
-    }
-
     /// Whether the session's transactions weigh more than `bytes`. It visits the newest first, so a
     /// pipeline is recognised quickly.
     pub(crate) fn has_more_of(&self, session: SessionId, bytes: usize) -> bool {

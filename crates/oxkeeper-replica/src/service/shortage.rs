@@ -114,7 +114,6 @@ impl Service {
         WriteLoad {
             bytes: self.flight.weights().txn as u64,
             small_bytes: self.flight.weights().small,
-            count: self.flight.transaction_count(),
             // A transaction is held both decoded and encoded.
             room: self.clients.writes_room / 2,
         }

@@ -10,8 +10,9 @@ use oxkeeper_types::OpCode;
 /// the load, and only they are stopped.
 const SMALL_LOAD_MAX: usize = DEFAULT_OUTSTANDING_LIMIT * SMALL_WRITE_BYTES;
 
-/// A session is light with up to this much in flight.
-const LIGHT_SESSION_BYTES: usize = 8 * SMALL_WRITE_BYTES;
+/// In a long queue, a tiny transaction was measured at 1,250 bytes, which is about twice what the
+/// ledger counts. It can be more just after the queues have doubled their capacity.
+const FLOOD_EXTRA_BYTES: usize = 512;
 
 /// What a request or a transaction adds to [`WriteLoad::small_bytes`], if its weight is `of_it`.
 /// As for [`WriteLoad::stops`], `bytes` counts the parts of a multi, but not a decoded ACL.
@@ -40,7 +41,6 @@ pub(crate) fn weights_of(txn: &[u8], own_request: usize) -> Weights {
 pub(crate) struct WriteLoad {
     pub bytes: u64,
     pub small_bytes: usize,
-    pub count: usize,
     pub room: u64,
 }
 
@@ -50,10 +50,10 @@ impl WriteLoad {
         self.bytes > self.room
     }
 
-    /// Whether there would be no memory left even if all transactions were errors.
-    pub(crate) fn is_full_of_errors(self) -> bool {
-        let bytes = self.count * weight(0);
-        bytes > SMALL_LOAD_MAX && bytes as u64 > self.hard_limit()
+    /// Whether `count` requests take the memory that remains once the larger writes are stopped.
+    pub(crate) fn is_flooded_by(self, count: usize) -> bool {
+        let bytes = self.bytes + (count * FLOOD_EXTRA_BYTES) as u64;
+        bytes > self.hard_limit().saturating_add(self.room / 4)
     }
 
     fn hard_limit(self) -> u64 {
@@ -80,10 +80,8 @@ impl WriteLoad {
             return is_full || has_session_more_than(share);
         }
 
-        // A denial is a transaction too, so it saves nothing on a lone write as short as a delete.
-        is_full
-            && self.small_bytes > SMALL_LOAD_MAX
-            && (bytes > weight(0) || has_session_more_than(LIGHT_SESSION_BYTES))
+        // A denial is a transaction too, so it saves nothing on a write as short as a delete.
+        is_full && self.small_bytes > SMALL_LOAD_MAX && bytes > weight(0)
     }
 }
 
@@ -96,11 +94,10 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn load(mib: u64, small_mib: usize, count: usize) -> WriteLoad {
+    fn load(mib: u64, small_mib: usize) -> WriteLoad {
         WriteLoad {
             bytes: mib << 20,
             small_bytes: small_mib * MIB,
-            count,
             room: 16 << 20,
         }
     }
@@ -115,14 +112,13 @@ mod tests {
             (25, 3, OpCode::SetData, 4000, 2 * MIB, false),
             (17, 17, OpCode::SetData, 4000, 2 * MIB, false),
             (25, 5, OpCode::SetData, 4000, 0, true),
-            (25, 25, OpCode::Delete, 100, 1000, false),
-            (25, 25, OpCode::Delete, 100, MIB, true),
+            (25, 25, OpCode::Delete, 100, MIB, false),
             (25, 25, OpCode::CloseSession, 0, 2 * MIB, false),
             (25, 25, OpCode::CreateSession, 4, 2 * MIB, false),
         ];
 
         for case @ (mib, small_mib, op, bytes, of_session, expected) in cases {
-            let is_stopped = load(mib, small_mib, 0).stops(op, bytes, |share| of_session > share);
+            let is_stopped = load(mib, small_mib).stops(op, bytes, |share| of_session > share);
             assert_eq!(is_stopped, expected, "{case:?}");
         }
     }
@@ -140,13 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn default_queues_never_fill_the_memory_with_errors() {
-        let without_room = WriteLoad {
-            room: 0,
-            ..load(25, 25, 10_000)
-        };
-        assert!(!without_room.is_full_of_errors());
-        assert!(!load(25, 25, 90_000).is_full_of_errors());
-        assert!(load(25, 25, 100_000).is_full_of_errors());
+    fn a_flood_needs_many_requests_beyond_the_point_of_denials() {
+        assert!(!load(1, 1).is_flooded_by(50_000) && load(1, 1).is_flooded_by(60_000));
+        assert!(!load(24, 0).is_flooded_by(8000) && load(24, 0).is_flooded_by(9000));
     }
 }
