@@ -44,11 +44,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "quiet-writer-waits",
         what: "a write that is larger than the average goes to the end of the queue again and again",
         like: "a lock holder that writes alongside a bulk load",
-        edits: &[(
-            "server/src/shared/write_queue/fair.rs",
-            "start: «last_finish.clamp(earliest, self.now + average)»,",
-            "if bytes as u64 > 2 * average { u64::MAX / 2 } else { earliest }",
-        )],
+        edits: &[
+            (
+                "server/src/shared/write_queue/fair.rs",
+                "start: «last_finish.clamp(earliest, self.now + average)»,",
+                "if bytes as u64 > 2 * average { u64::MAX / 2 } else { earliest }",
+            ),
+            (
+                "server/src/shared/write_queue/fair.rs",
+                "self.overtaking >= oldest.bytes",
+                "false",
+            ),
+        ],
     },
     Mutant {
         name: "abandoned-writes-uncounted",

@@ -29,7 +29,7 @@ pub(super) struct Flow {
     credit: Option<usize>,
     /// Reads have used some of its last place.
     has_spent_on_reads: bool,
-    /// See [`Place::finish`]. It advances with the credit that is spent.
+    /// See [`Place::finish`].
     last_finish: u64,
     /// Its last write came through the queue.
     was_queued: bool,
@@ -119,9 +119,6 @@ impl Flow {
     /// Returns whether the place of an earlier write covers this one too.
     pub(super) fn spend_credit(&mut self, weight: usize) -> bool {
         self.credit = self.credit.and_then(|credit| credit.checked_sub(weight));
-        if self.has_credit() {
-            self.last_finish += weight as u64;
-        }
         self.has_credit()
     }
 

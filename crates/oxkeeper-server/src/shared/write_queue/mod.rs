@@ -121,7 +121,7 @@ impl WriteQueue {
         let mut state = lock(&self.state);
         let spare = following.min(state.queue.average().saturating_sub(first));
         let weight = first + spare;
-        let key = state.queue.push(last_finish, weight, owner);
+        let key = state.queue.push(last_finish, weight, following > 0, owner);
         self.waiters.store(state.queue.len(), SeqCst);
 
         Place {
@@ -173,14 +173,14 @@ impl Place {
     /// For the connection's next [`WriteQueue::join`], once the first write has proceeded.
     pub(crate) fn finish(&self) -> u64 {
         let state = lock(&self.queue.state);
-        state.queue.finish(self.key, self.weight - self.spare)
+        state.queue.finish(self.key)
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.state);
-        if state.queue.remove(self.key) {
+        if state.queue.remove(self.key).is_some() {
             self.queue.waiters.store(state.queue.len(), SeqCst);
         } else {
             state.granted -= self.weight;
