@@ -18,7 +18,7 @@ pub(super) const TOO_MANY_REQUESTS: &str = "it forwards more requests than this 
                                             for. Lower its globalOutstandingLimit, or raise the \
                                             memory limit";
 
-/// By learner, so that one that reconnects does not start again. A master's observers share `None`.
+/// By learner, so that one that reconnects does not start again.
 pub(super) type Floods = BTreeMap<Option<ServerId>, Flood>;
 
 /// Counts a learner's requests for as long as the first of them is in flight.
@@ -53,7 +53,8 @@ impl Ensemble {
         let flight = &service.flight;
         let default_max = queued_max(DEFAULT_OUTSTANDING_LIMIT, cx.tree);
         let is_relaying_freely = self.unproposed.count() <= default_max;
-        let learner = self.consensus.zab().learner_of(link);
+        let zab = self.consensus.zab();
+        let learner = zab.learner_of(link).or_else(|| zab.observer_of(link));
         let flood = self.floods.entry(learner).or_default();
         let requests = flood.add(flight.last_prepared(), |after| {
             after < flight.released() && is_relaying_freely

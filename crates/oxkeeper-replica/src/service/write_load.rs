@@ -50,10 +50,10 @@ impl WriteLoad {
         self.bytes > self.room
     }
 
-    /// Whether `count` requests take the memory that remains once the larger writes are stopped.
+    /// Whether `count` requests take all the memory that the other uses leave, which is twice the room.
     pub(crate) fn is_flooded_by(self, count: usize) -> bool {
         let bytes = self.bytes + (count * FLOOD_EXTRA_BYTES) as u64;
-        bytes > self.hard_limit().saturating_add(self.room / 4)
+        bytes > 2 * self.room
     }
 
     fn hard_limit(self) -> u64 {
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_flood_needs_many_requests_beyond_the_point_of_denials() {
-        assert!(!load(1, 1).is_flooded_by(50_000) && load(1, 1).is_flooded_by(60_000));
-        assert!(!load(24, 0).is_flooded_by(8000) && load(24, 0).is_flooded_by(9000));
+        assert!(!load(1, 1).is_flooded_by(60_000) && load(1, 1).is_flooded_by(70_000));
+        assert!(!load(24, 0).is_flooded_by(16_000) && load(24, 0).is_flooded_by(17_000));
     }
 }

@@ -101,6 +101,10 @@ impl Master {
         self.state(link) == Some(State::Synced)
     }
 
+    pub(crate) fn id_of(&self, link: LinkId) -> Option<ServerId> {
+        self.observers.get(&link)?.id
+    }
+
     pub(crate) fn unanswered_pings(&self, link: LinkId) -> u64 {
         let observer = self.observers.get(&link);
         observer.map_or(0, |observer| observer.unanswered_pings)

@@ -25,6 +25,12 @@ impl Zab {
             .is_some_and(|master| master.is_synced(link))
     }
 
+    /// On an observer master: the ID that the observer on `link` has given. Not API.
+    #[doc(hidden)]
+    pub fn observer_of(&self, link: LinkId) -> Option<ServerId> {
+        self.master.as_ref()?.id_of(link)
+    }
+
     /// Whether `link` is an open connection from an observer to this follower.
     pub fn has_observer_link(&self, link: LinkId) -> bool {
         self.master
