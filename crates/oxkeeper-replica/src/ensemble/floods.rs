@@ -2,7 +2,8 @@
 //! memory by their number.
 //!
 //! A denial is a transaction too, so it saves nothing on a tiny write. Only the learner's
-//! `globalOutstandingLimit` bounds their number, and the default never gets it disconnected.
+//! `globalOutstandingLimit` bounds their number. With the default, it takes thousands of local
+//! sessions to get it disconnected.
 
 use super::Ensemble;
 use super::fences::queued_max;
@@ -60,7 +61,7 @@ impl Ensemble {
             after < flight.released() && is_relaying_freely
         });
 
-        requests.min(count) > default_max && self.write_load(service).is_flooded_by(count)
+        requests.min(count) > default_max && self.write_load(service).is_flood()
     }
 }
 

@@ -16,7 +16,7 @@ use crate::interface::footprint::held_size;
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::service::shortage::{DROPPED, is_denial};
-use crate::service::write_load::{WriteLoad, small_weight};
+use crate::service::write_load::{QUEUED_BYTES, WriteLoad, small_weight};
 use crate::session::connect::timeout_ms;
 use bytes::Bytes;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
@@ -205,7 +205,7 @@ impl Ensemble {
     pub(super) fn write_load(&self, service: &Service) -> WriteLoad {
         // A request is held once, unlike a transaction.
         let mut load = service.write_load();
-        load.bytes += self.unproposed.bytes as u64 / 2;
+        load.bytes += (self.unproposed.bytes / 2 + self.unproposed.count * QUEUED_BYTES) as u64;
         load.small_bytes += self.unproposed.small_bytes;
         load
     }

@@ -19,7 +19,7 @@ use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
 use crate::service::space::{Shortage, SpaceDecision};
-use crate::service::write_load::WriteLoad;
+use crate::service::write_load::{QUEUED_BYTES, WriteLoad};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
@@ -112,7 +112,7 @@ impl Service {
     #[inline]
     pub(crate) fn write_load(&self) -> WriteLoad {
         WriteLoad {
-            bytes: self.flight.weights().txn as u64,
+            bytes: (self.flight.weights().txn + self.flight.len() * QUEUED_BYTES) as u64,
             small_bytes: self.flight.weights().small,
             // A transaction is held both decoded and encoded.
             room: self.clients.writes_room / 2,

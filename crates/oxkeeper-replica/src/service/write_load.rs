@@ -10,9 +10,10 @@ use oxkeeper_types::OpCode;
 /// the load, and only they are stopped.
 const SMALL_LOAD_MAX: usize = DEFAULT_OUTSTANDING_LIMIT * SMALL_WRITE_BYTES;
 
-/// In a long queue, a tiny transaction was measured at 1,250 bytes, which is about twice what the
-/// ledger counts. It can be more just after the queues have doubled their capacity.
-const FLOOD_EXTRA_BYTES: usize = 512;
+/// What each request adds to [`WriteLoad::bytes`] beyond its weight. In a long queue, a tiny
+/// transaction was measured at 1,250 bytes, which is about twice what the ledger counts. It can be
+/// more just after the queues have doubled their capacity.
+pub(crate) const QUEUED_BYTES: usize = 512;
 
 /// What a request or a transaction adds to [`WriteLoad::small_bytes`], if its weight is `of_it`.
 /// As for [`WriteLoad::stops`], `bytes` counts the parts of a multi, but not a decoded ACL.
@@ -50,14 +51,9 @@ impl WriteLoad {
         self.bytes > self.room
     }
 
-    /// Whether `count` requests take all the memory that the other uses leave, which is twice the room.
-    pub(crate) fn is_flooded_by(self, count: usize) -> bool {
-        let bytes = self.bytes + (count * FLOOD_EXTRA_BYTES) as u64;
-        bytes > 2 * self.room
-    }
-
-    fn hard_limit(self) -> u64 {
-        self.room + self.room / 2
+    /// Whether it takes all that the other uses of memory leave, although writes are stopped sooner.
+    pub(crate) fn is_flood(self) -> bool {
+        self.bytes > 2 * self.room
     }
 
     /// Whether to stop a write of `bytes` while the load exceeds its room. The sessions that hold the
@@ -74,7 +70,7 @@ impl WriteLoad {
             return false;
         }
 
-        let is_full = self.bytes > self.hard_limit();
+        let is_full = self.bytes > self.room + self.room / 2;
         if bytes > SMALL_WRITE_BYTES {
             let share = usize::try_from(self.room / 16).unwrap_or(usize::MAX);
             return is_full || has_session_more_than(share);
@@ -136,8 +132,8 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_needs_many_requests_beyond_the_point_of_denials() {
-        assert!(!load(1, 1).is_flooded_by(60_000) && load(1, 1).is_flooded_by(70_000));
-        assert!(!load(24, 0).is_flooded_by(16_000) && load(24, 0).is_flooded_by(17_000));
+    fn writes_are_stopped_before_their_learner_counts_as_flooding() {
+        assert!(load(25, 25).stops(OpCode::SetData, 1000, |_| false));
+        assert!(!load(32, 32).is_flood() && load(33, 33).is_flood());
     }
 }

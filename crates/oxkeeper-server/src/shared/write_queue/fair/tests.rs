@@ -1,3 +1,5 @@
+//! Plays closed loops of writers against the queue.
+
 use super::*;
 use oxkeeper_types::internal::Rng;
 use std::collections::VecDeque;
