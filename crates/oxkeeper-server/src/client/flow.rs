@@ -6,7 +6,7 @@ use super::pacing::Pacing;
 use super::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::handle::ConnectionHandle;
-use crate::shared::write_queue::{Place, WriteQueue};
+use crate::shared::write_queue::{Place, WriteQueue, Writes};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_types::{ConnId, Millis};
 use std::cmp::Reverse;
@@ -31,6 +31,8 @@ pub(super) struct Flow {
     has_spent_on_reads: bool,
     /// See [`Place::finish`].
     last_finish: u64,
+    /// Since its input was last empty. A batch keeps its share until its end.
+    most_following: usize,
     /// Its last write came through the queue.
     was_queued: bool,
     /// Since when, in microseconds, the next request has been complete but unable to start.
@@ -108,12 +110,16 @@ impl Flow {
         &mut self,
         queue: &Arc<WriteQueue>,
         link: &ConnectionHandle,
-        weight: usize,
-        following: usize,
+        mut writes: Writes,
     ) {
+        if writes.following > 0 {
+            writes.following = writes.following.max(self.most_following);
+        }
+        self.most_following = writes.following;
+
         self.has_spent_on_reads = false;
         let owner = (link.thread, link.conn);
-        self.place = Some(queue.join(owner, weight, following, self.last_finish));
+        self.place = Some(queue.join(owner, writes, self.last_finish));
     }
 
     /// Returns whether the place of an earlier write covers this one too.

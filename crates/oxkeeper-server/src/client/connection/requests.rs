@@ -14,6 +14,7 @@ use crate::observability::metrics::bump;
 use crate::observability::metrics::wait::Wait;
 use crate::observability::slow_log::RequestLabel;
 use crate::shared::connection::order::{Class, InCore};
+use crate::shared::write_queue::Writes;
 use crate::util::clock::to_millis;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::extension::command::IncidentQuery;
@@ -270,13 +271,18 @@ impl Connection {
         }
 
         // It cannot submit more in one turn. The input does not show the size of a read's response.
-        let following = if self.flow.has_spent_on_reads() {
+        let following = others * weight;
+        let spare_max = if self.flow.has_spent_on_reads() {
             port.turn_work_max
         } else {
-            (others * weight).min(port.turn_work_max)
+            following.min(port.turn_work_max)
         };
-        self.flow
-            .join(&port.core.writes, &self.link, weight, following);
+        let writes = Writes {
+            first: weight,
+            following,
+            spare_max,
+        };
+        self.flow.join(&port.core.writes, &self.link, writes);
         Err(Wait::Window.into())
     }
 

@@ -464,7 +464,8 @@ impl Connection {
 
         // In the queue, its share can be too small to wake it, although its writes proceed.
         let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
+        let is_stuck = now - blocked_since >= period;
+        let is_held_back = is_stuck || self.flow.is_in_queue();
         let is_due = is_held_back && now - self.input.owed_since >= period;
         if is_due {
             self.input.owed = SEND_WAKING_BYTES;
@@ -474,10 +475,9 @@ impl Connection {
         let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
 
-        // A batch takes many rounds of the queue, where ZooKeeper needs one, and kazoo gives up on a
-        // ping behind it. If the queue does not move, the client must be free to try another server.
-        let is_moving = now - blocked_since < Millis(self.link.timeout().0 / 2);
-        if is_due && is_moving && self.flow.is_in_queue() {
+        // A batch can take several rounds of the queue, where ZooKeeper needs one, and kazoo gives up
+        // on a ping behind it. If the batch does not move, the client must try another server.
+        if is_due && !is_stuck && self.flow.is_backlogged() {
             self.respond_to_pings(out);
         }
     }

@@ -10,8 +10,8 @@
 //!
 //! - The oldest write proceeds once its own size in bytes has overtaken it. No write therefore waits
 //!   for more than two *rounds*, or twice the bytes in the queue, and one other write.
-//! - The pipelines together are due as much as the single writers together. A batch would otherwise
-//!   need a round for each of its writes.
+//! - A *batch* is a backlog that is several times the usual one in the queue. It is due that many
+//!   shares, or each of its writes would need a round. All batches together get at most half.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,9 @@ pub(super) struct Key {
     start: u64,
     number: u64,
     bytes: usize,
-    /// More requests of its connection wait behind it.
-    is_pipeline: bool,
+    /// The logarithm of its connection's backlog. A few huge ones would dominate a plain mean.
+    depth: usize,
+    is_batch: bool,
 }
 
 #[derive(Debug)]
@@ -35,7 +36,8 @@ pub(super) struct FairQueue<T> {
     by_arrival: BTreeMap<u64, Key>,
     /// The sum of the sizes in `waiting`.
     bytes: usize,
-    pipelines: usize,
+    depths: usize,
+    batches: usize,
     /// The bytes that have overtaken the oldest write, less those that have proceeded for their age.
     overtaking: usize,
     now: u64,
@@ -48,7 +50,8 @@ impl<T> Default for FairQueue<T> {
             waiting: BTreeMap::new(),
             by_arrival: BTreeMap::new(),
             bytes: 0,
-            pipelines: 0,
+            depths: 0,
+            batches: 0,
             overtaking: 0,
             now: 0,
             arrivals: 0,
@@ -73,26 +76,36 @@ impl<T> FairQueue<T> {
     /// Where a write that has just been taken ends. The debt is limited here too, or a connection would
     /// still owe for one large write after many idle rounds.
     pub(super) fn finish(&self, key: Key) -> u64 {
-        let shares = if key.is_pipeline {
-            (self.len() - self.pipelines) / (self.pipelines + 1)
-        } else {
-            1
-        };
-
-        let charge = key.bytes.div_ceil(shares.max(1));
+        let charge = key.bytes.div_ceil(self.shares_of(key));
         (key.start + charge as u64).min(self.now + self.average() as u64)
     }
 
-    /// `last_finish` is that of the connection's last write from this queue.
+    fn shares_of(&self, key: Key) -> usize {
+        if !key.is_batch {
+            return 1;
+        }
+
+        let usual_depth = self.depths / self.len().max(1);
+        let by_backlog = 1 << key.depth.saturating_sub(usual_depth);
+        let of_half = (self.len() - self.batches) / (self.batches + 1);
+        of_half.clamp(1, by_backlog)
+    }
+
+    /// `last_finish` is that of the connection's last write from this queue, and `following` what
+    /// waits behind this one.
     pub(super) fn push(
         &mut self,
         last_finish: u64,
         bytes: usize,
-        is_pipeline: bool,
+        following: usize,
         owner: T,
     ) -> Key {
+        let depth = (bytes + following).max(1).ilog2() as usize;
+        let is_batch = following > 0 && depth * self.len() > self.depths + self.len();
+
         self.bytes += bytes;
-        self.pipelines += usize::from(is_pipeline);
+        self.depths += depth;
+        self.batches += usize::from(is_batch);
         self.arrivals += 1;
 
         let average = (self.bytes / (self.len() + 1)) as u64;
@@ -101,7 +114,8 @@ impl<T> FairQueue<T> {
             start: last_finish.clamp(earliest, self.now + average),
             number: self.arrivals,
             bytes,
-            is_pipeline,
+            depth,
+            is_batch,
         };
         self.waiting.insert(key, owner);
         self.by_arrival.insert(key.number, key);
@@ -131,7 +145,8 @@ impl<T> FairQueue<T> {
         let owner = self.waiting.remove(&key)?;
         self.by_arrival.remove(&key.number);
         self.bytes -= key.bytes;
-        self.pipelines -= usize::from(key.is_pipeline);
+        self.depths -= key.depth;
+        self.batches -= usize::from(key.is_batch);
 
         if self.waiting.is_empty() {
             self.overtaking = 0;

@@ -34,6 +34,15 @@ pub(crate) struct Room {
     pub in_memory: usize,
 }
 
+/// What a connection has waiting.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Writes {
+    pub first: usize,
+    pub following: usize,
+    /// How much of the rest it could submit in the same turn.
+    pub spare_max: usize,
+}
+
 /// Sizes are [weights](oxkeeper_replica::internal::request_weight).
 #[derive(Debug, Default)]
 pub(crate) struct WriteQueue {
@@ -109,19 +118,21 @@ impl WriteQueue {
 
     /// Queues a connection's next write. The caller's thread must then call [`WriteQueue::grant`].
     ///
-    /// The place also covers those of its `following` writes that fit into an average place.
+    /// The place also covers those of its following writes that fit into an average place.
     /// Otherwise a pipeline of small writes would get only one of them through in each turn.
     pub(crate) fn join(
         self: &Arc<WriteQueue>,
         owner: (usize, ConnId),
-        first: usize,
-        following: usize,
+        writes: Writes,
         last_finish: u64,
     ) -> Place {
         let mut state = lock(&self.state);
-        let spare = following.min(state.queue.average().saturating_sub(first));
-        let weight = first + spare;
-        let key = state.queue.push(last_finish, weight, following > 0, owner);
+        let room = state.queue.average().saturating_sub(writes.first);
+        let spare = writes.spare_max.min(room);
+        let weight = writes.first + spare;
+        let key = state
+            .queue
+            .push(last_finish, weight, writes.following, owner);
         self.waiters.store(state.queue.len(), SeqCst);
 
         Place {
@@ -214,8 +225,11 @@ mod tests {
 
         queue.on_submitted(FLOOR_BYTES);
         queue.publish(FLOOR_BYTES, FLOOR_BYTES, 0);
-        let [first, second, third] =
-            [1, 2, 3].map(|n| queue.join((0, ConnId(n)), FLOOR_BYTES, 0, 0));
+        let writes = Writes {
+            first: FLOOR_BYTES,
+            ..Writes::default()
+        };
+        let [first, second, third] = [1, 2, 3].map(|n| queue.join((0, ConnId(n)), writes, 0));
         assert_eq!(grant(), []);
 
         queue.publish(0, 0, 0);

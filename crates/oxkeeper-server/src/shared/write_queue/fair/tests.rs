@@ -10,7 +10,8 @@ enum Kind {
     Steady,
     /// The same, on a new connection each time.
     Reconnecting,
-    Pipeline,
+    /// This many writes follow its next one.
+    Pipeline(usize),
     /// Only the test makes it write.
     Quiet,
 }
@@ -66,8 +67,11 @@ impl Writers {
 
     fn write(&mut self, conn: usize) {
         let it = &mut self.all[conn];
-        let is_pipeline = it.kind == Kind::Pipeline;
-        it.key = Some(self.queue.push(it.finish, it.bytes, is_pipeline, conn));
+        let following = match it.kind {
+            Kind::Pipeline(count) => count * it.bytes,
+            _ => 0,
+        };
+        it.key = Some(self.queue.push(it.finish, it.bytes, following, conn));
         it.arrival = (self.served, self.queue.bytes);
     }
 
@@ -86,7 +90,7 @@ impl Writers {
 
         match it.kind {
             Kind::Steady | Kind::Reconnecting => self.away.push_back(conn),
-            Kind::Pipeline => self.write(conn),
+            Kind::Pipeline(_) => self.write(conn),
             Kind::Quiet => {}
         }
         if self.away.len() > self.away_for {
@@ -157,7 +161,7 @@ fn a_batch_shares_the_queue_with_a_crowd_as_with_one_writer() {
         writers.serve_many(3000);
 
         let before = writers.served;
-        let batch = writers.add(Kind::Pipeline, bytes);
+        let batch = writers.add(Kind::Pipeline(1000), bytes);
         writers.serve_many(3000);
 
         let percent = 100 * writers.all[batch].written / (writers.served - before);
@@ -165,6 +169,21 @@ fn a_batch_shares_the_queue_with_a_crowd_as_with_one_writer() {
 
         let quiet = writers.add(Kind::Quiet, 70_000);
         assert!(writers.wait_of(quiet) <= 2 * writers.largest);
+    }
+}
+
+#[test]
+fn a_much_deeper_pipeline_gets_no_more_than_its_part_of_all_backlogs() {
+    for (depth, percents) in [(5, 2..=3), (30, 10..=20), (1000, 25..=55)] {
+        let mut writers = Writers::default();
+        for _ in 0..40 {
+            writers.add(Kind::Pipeline(3), 100_000);
+        }
+        let deeper = writers.add(Kind::Pipeline(depth), 100_000);
+        writers.serve_many(10_000);
+
+        let percent = 100 * writers.all[deeper].written / writers.served;
+        assert!(percents.contains(&percent), "{depth}: {percent} %");
     }
 }
 
@@ -189,7 +208,8 @@ fn no_write_of_a_random_mixture_waits_for_more_than_two_rounds() {
         let mut writers = Writers::default();
         let count = 2 + r.index(60);
         for _ in 0..count {
-            let kind = *r.pick(&[Kind::Steady, Kind::Reconnecting, Kind::Pipeline]);
+            let pipeline = Kind::Pipeline(1 << r.index(8));
+            let kind = *r.pick(&[Kind::Steady, Kind::Reconnecting, pipeline]);
             writers.add(kind, 300 << r.index(12));
         }
         writers.away_for = r.index(count);
