@@ -3,8 +3,10 @@
 import concurrent.futures
 import contextlib
 import fcntl
+import select
 import termios
 import threading
+import time
 
 import pytest
 
@@ -113,6 +115,23 @@ def test_a_batch_that_gets_a_small_share_of_the_queue_is_read_and_its_ping_answe
 
     # The sockets and the first read-ahead hold fewer than 300 of them.
     assert done < 100
+
+
+def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
+    """Its client would stay on a member that is cut off, until its session has expired."""
+    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
+    client = server.client(timeout_ms=12_000)
+    client.create("/value")
+
+    stall = server.stall_disk()
+    server.client(timeout_ms=600_000).send(WRITES)
+    client.send(WRITES)
+    time.sleep(2)
+    client.send_frame(wire.PING_XID, wire.PING)
+
+    assert not select.select([client.socket], [], [], 3)[0]
+    stall.stop()
+    equal(client.result(), 0)
 
 
 def test_a_close_takes_effect_without_memory_to_read_ahead(scope):

@@ -206,7 +206,8 @@ impl ClientPort {
     pub(crate) fn admit_writes(&self) {
         let CoreQueue { writes, memory, .. } = &*self.core;
         if writes.has_waiters() {
-            for (thread, conn) in writes.grant(memory, &self.serving.history.backlog) {
+            let now = self.serving.clock.monotonic();
+            for (thread, conn) in writes.grant(memory, &self.serving.history.backlog, now) {
                 self.io[thread].tell(&mut vec![conn]);
             }
         }

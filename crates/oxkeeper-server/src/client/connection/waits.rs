@@ -464,8 +464,7 @@ impl Connection {
 
         // In the queue, its share can be too small to wake it, although its writes proceed.
         let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let is_stuck = now - blocked_since >= period;
-        let is_held_back = is_stuck || self.flow.is_in_queue();
+        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
         let is_due = is_held_back && now - self.input.owed_since >= period;
         if is_due {
             self.input.owed = SEND_WAKING_BYTES;
@@ -475,9 +474,10 @@ impl Connection {
         let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
 
-        // A batch can take several rounds of the queue, where ZooKeeper needs one, and kazoo gives up
-        // on a ping behind it. If the batch does not move, the client must try another server.
-        if is_due && !is_stuck && self.flow.is_backlogged() {
+        // It may wait longer than on ZooKeeper, and kazoo gives up on a ping behind its writes. If the
+        // queue stands still, the client must try another server while its session lasts.
+        let writes = &port.core.writes;
+        if is_due && self.flow.is_in_queue() && writes.has_moved_since(now - period) {
             self.respond_to_pings(out);
         }
     }

@@ -21,7 +21,7 @@ use fair::{FairQueue, Key};
 use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_types::ConnId;
+use oxkeeper_types::{ConnId, Millis};
 
 const SLACK_DIVISOR: usize = 16;
 
@@ -64,6 +64,7 @@ struct State {
     queue: FairQueue<(usize, ConnId)>,
     /// The part of `admitted` whose connections have yet to take their turn.
     granted: usize,
+    granted_at: Option<Millis>,
 }
 
 impl WriteQueue {
@@ -145,7 +146,12 @@ impl WriteQueue {
 
     /// Gives the room to the writes that are next. Returns their threads and connections, which the
     /// caller must wake.
-    pub(crate) fn grant(&self, memory: &MemoryState, disk: &Backlog) -> Vec<(usize, ConnId)> {
+    pub(crate) fn grant(
+        &self,
+        memory: &MemoryState,
+        disk: &Backlog,
+        now: Millis,
+    ) -> Vec<(usize, ConnId)> {
         let mut state = lock(&self.state);
         let room = self.room(memory);
         let on_disk = disk.room_for_clients().saturating_sub(state.granted);
@@ -157,12 +163,17 @@ impl WriteQueue {
         {
             left = left.saturating_sub(weight);
             state.granted += weight;
+            state.granted_at = Some(now);
             self.admitted.fetch_add(weight, SeqCst);
             granted.push(owner);
         }
 
         self.waiters.store(state.queue.len(), SeqCst);
         granted
+    }
+
+    pub(crate) fn has_moved_since(&self, time: Millis) -> bool {
+        lock(&self.state).granted_at.is_some_and(|at| at >= time)
     }
 }
 
@@ -221,7 +232,7 @@ mod tests {
     fn room_returns_when_the_replica_finishes_a_write_or_a_grant_goes_unused() {
         let queue = Arc::new(WriteQueue::default());
         let memory = MemoryState::default();
-        let grant = || queue.grant(&memory, &Backlog::default());
+        let grant = || queue.grant(&memory, &Backlog::default(), Millis(7));
 
         queue.on_submitted(FLOOR_BYTES);
         queue.publish(FLOOR_BYTES, FLOOR_BYTES, 0);
@@ -231,10 +242,12 @@ mod tests {
         };
         let [first, second, third] = [1, 2, 3].map(|n| queue.join((0, ConnId(n)), writes, 0));
         assert_eq!(grant(), []);
+        assert!(!queue.has_moved_since(Millis(0)));
 
         queue.publish(0, 0, 0);
         assert_eq!(grant(), [(0, ConnId(1))]);
         assert!(first.is_granted() && !second.is_granted());
+        assert!(queue.has_moved_since(Millis(7)) && !queue.has_moved_since(Millis(8)));
 
         drop((first, second));
         assert_eq!(grant(), [(0, ConnId(3))]);
