@@ -120,12 +120,14 @@ def test_a_batch_that_gets_a_small_share_of_the_queue_is_read_and_its_ping_answe
 def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
     """Its client would stay on a member that is cut off, until its session has expired."""
     [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
-    client = server.client(timeout_ms=12_000)
+    other, client = (server.client(timeout_ms=timeout_ms) for timeout_ms in (600_000, 12_000))
     client.create("/value")
 
     stall = server.stall_disk()
-    server.client(timeout_ms=600_000).send(WRITES)
+    other.send(WRITES)
     client.send(WRITES)
+    wait("the requests to arrive", lambda: has_sent_all(other) and has_sent_all(client))
+    # The queue counts as moving for a twelfth of the timeout.
     time.sleep(2)
     client.send_frame(wire.PING_XID, wire.PING)
 
