@@ -120,18 +120,20 @@ def test_a_batch_that_gets_a_small_share_of_the_queue_is_read_and_its_ping_answe
 def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
     """Its client would stay on a member that is cut off, until its session has expired."""
     [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
-    other, client = (server.client(timeout_ms=timeout_ms) for timeout_ms in (600_000, 12_000))
+    others = [server.client(timeout_ms=600_000) for _ in range(60)]
+    client = server.client(timeout_ms=24_000)
     client.create("/value")
 
     stall = server.stall_disk()
-    other.send(WRITES)
-    client.send(WRITES)
-    wait("the requests to arrive", lambda: has_sent_all(other) and has_sent_all(client))
+    for other in others:
+        other.send([wire.set_data("/value", bytes(500_000))])
+    wait("the requests to arrive", lambda: all(map(has_sent_all, others)))
+    client.send([wire.set_data("/value", bytes(500_000))])
     # The queue counts as moving for a twelfth of the timeout.
-    time.sleep(2)
+    time.sleep(4)
     client.send_frame(wire.PING_XID, wire.PING)
 
-    assert not select.select([client.socket], [], [], 3)[0]
+    assert not select.select([client.socket], [], [], 4)[0]
     stall.stop()
     equal(client.result(), 0)
 
