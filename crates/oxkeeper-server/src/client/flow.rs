@@ -31,7 +31,7 @@ pub(super) struct Flow {
     has_spent_on_reads: bool,
     /// See [`Place::finish`].
     last_finish: u64,
-    /// Since its input was last empty. A batch keeps its share until its end.
+    /// Since a write last joined alone. A batch keeps its share until its end.
     most_following: usize,
     /// Its last write came through the queue.
     was_queued: bool,

@@ -474,10 +474,13 @@ impl Connection {
         let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
 
-        // It may wait longer than on ZooKeeper, and kazoo gives up on a ping behind its writes. If the
-        // queue stands still, the client must try another server while its session lasts.
-        let writes = &port.core.writes;
-        if is_due && self.flow.is_in_queue() && writes.has_moved_since(now - period) {
+        // It may wait longer than on ZooKeeper, and kazoo gives up on a ping behind its writes. That is
+        // right if another server could do better: a learner's own link may be the slow one.
+        let is_best_served_here = || {
+            matches!(port.serving.role(), Mode::Leader | Mode::Standalone)
+                && port.core.writes.has_moved_since(now - period)
+        };
+        if is_due && self.flow.is_in_queue() && is_best_served_here() {
             self.respond_to_pings(out);
         }
     }
