@@ -61,6 +61,12 @@ pub struct Proposed {
     pub origin: Origin,
 }
 
+impl Proposed {
+    fn is_error(&self) -> bool {
+        matches!(self.prepared.entry.txn, Txn::Error { .. })
+    }
+}
+
 /// A sync of one of this server's clients, or a refused write that keeps its place like one.
 #[derive(Debug)]
 pub struct ClientSync {
@@ -111,6 +117,8 @@ pub struct Flight {
     weights: VecDeque<Weights>,
     /// The sum of `weights`, and the requests in `syncs`.
     total: Weights,
+    /// How many of `txns` are errors.
+    errors: usize,
     /// Those of this server's clients, which get their response during apply.
     syncs: VecDeque<WaitingSync<ClientSync>>,
     /// On the leader only; see [`Flight::pop_learner_response`].
@@ -139,6 +147,7 @@ impl Flight {
             txns: VecDeque::new(),
             weights: VecDeque::new(),
             total: Weights::default(),
+            errors: 0,
             syncs: VecDeque::new(),
             learner_syncs: VecDeque::new(),
             revalidations: BTreeMap::new(),
@@ -172,6 +181,10 @@ impl Flight {
         Zxid(self.last_prepared.0 + 1)
     }
 
+    pub(crate) fn len_without_errors(&self) -> usize {
+        self.len() - self.errors
+    }
+
     pub(crate) fn weights(&self) -> Weights {
         self.total
     }
@@ -202,6 +215,7 @@ impl Flight {
         );
 
         self.last_prepared = zxid;
+        self.errors += usize::from(proposed.is_error());
         self.txns.push_back(proposed);
         self.weights.push_back(weights);
         self.total.txn += weights.txn;
@@ -431,6 +445,7 @@ impl Flight {
         self.total.own_request -= weights.own_request;
 
         self.applied = zxid;
+        self.errors -= usize::from(self.txns[0].is_error());
         self.txns.pop_front().map(Due::Txn)
     }
 }

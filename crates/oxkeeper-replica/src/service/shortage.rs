@@ -111,8 +111,9 @@ impl Service {
 
     #[inline]
     pub(crate) fn write_load(&self) -> WriteLoad {
+        let queued = self.flight.len_without_errors() * QUEUED_BYTES;
         WriteLoad {
-            bytes: (self.flight.weights().txn + self.flight.len() * QUEUED_BYTES) as u64,
+            bytes: (self.flight.weights().txn + queued) as u64,
             small_bytes: self.flight.weights().small,
             // A transaction is held both decoded and encoded.
             room: self.clients.writes_room / 2,
