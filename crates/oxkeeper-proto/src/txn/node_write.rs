@@ -43,9 +43,9 @@ pub fn copied_bytes(bytes: &[u8]) -> usize {
     copied.unwrap_or(0)
 }
 
-/// Every write pays for [`copied_bytes`], so its loops are kept out of line.
 type Copied = Result<usize, DecodeError>;
 
+// Every write pays for `copied_bytes`, so the functions with loops are kept out of line.
 #[inline(never)]
 fn copied_from_parts(r: &mut Reader) -> Copied {
     sum_over_items(r, |r| {

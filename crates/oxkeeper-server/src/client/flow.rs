@@ -31,7 +31,8 @@ pub(super) struct Flow {
     has_spent_on_reads: bool,
     /// See [`Place::finish`].
     last_finish: u64,
-    /// Since a write last joined alone. A batch keeps its share until its end.
+    /// The largest [`Writes::following`] since a write last joined the queue with nothing behind it.
+    /// A batch thereby keeps its share until its end.
     most_following: usize,
     /// Its last write came through the queue.
     was_queued: bool,

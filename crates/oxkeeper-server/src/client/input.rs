@@ -36,7 +36,7 @@ pub(super) struct Input {
     /// What is still to be read ahead so that the client's send moves, and when that was decided.
     pub owed: usize,
     pub owed_since: Millis,
-    /// How many of the newest bytes in those two have not been searched for pings.
+    /// How many of the newest bytes in `pending` and `ahead` have not been searched for pings.
     unsearched: usize,
     /// More may follow `pending` without an event.
     pub is_readable: bool,

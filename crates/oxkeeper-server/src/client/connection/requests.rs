@@ -270,8 +270,9 @@ impl Connection {
             return Ok(());
         }
 
-        // It cannot submit more in one turn. The input does not show the size of a read's response.
         let following = others * weight;
+
+        // It cannot submit more in one turn. The input does not show the size of a read's response.
         let spare_max = if self.flow.has_spent_on_reads() {
             port.turn_work_max
         } else {

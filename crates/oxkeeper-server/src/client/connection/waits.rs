@@ -462,7 +462,7 @@ impl Connection {
             .min(in_count.unwrap_or(usize::MAX))
             .min(STALL_BYTES_MAX);
 
-        // In the queue, its share can be too small to wake it, although its writes proceed.
+        // A connection's share of the queue can be too small to wake a client that is blocked in a send.
         let period = Millis(self.link.timeout().0 / SERVERS_MAX);
         let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
         let is_due = is_held_back && now - self.input.owed_since >= period;
