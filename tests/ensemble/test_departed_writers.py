@@ -1,12 +1,8 @@
 """Clients leave while their writes wait for a stalled disk. A closeSession behind those writes must take effect."""
 
-import concurrent.futures
 import contextlib
 import fcntl
-import select
 import termios
-import threading
-import time
 
 import pytest
 
@@ -84,58 +80,6 @@ def test_a_stall_reads_only_a_part_of_a_long_pipeline(scope, value_bytes, growth
         client.send([wire.set_data("/value", bytes(value_bytes))] * (150_000_000 // value_bytes))
     assert server.peak_mib() < before_mib + growth_mib
     stall.stop()
-
-
-@pytest.mark.needs("cc")
-def test_a_batch_that_gets_a_small_share_of_the_queue_is_read_and_its_ping_answered(scope):
-    """kazoo gives up on a blocked send and on a ping, even if it gets other responses meanwhile."""
-    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048, sync_delay=0).start()
-    sender = server.client(timeout_ms=12_000)
-    sender.pipeline([wire.create("/value"), wire.create("/own")])
-    crowd = [server.client(timeout_ms=600_000) for _ in range(300)]
-    server.set_sync_delay(0.5)
-    is_over = threading.Event()
-
-    def write(client):
-        while not is_over.is_set():
-            client.one(WRITES[0])
-
-    with concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
-        for client in crowd:
-            pool.submit(write, client)
-        try:
-            sender.socket.settimeout(120)
-            sender.send([wire.set_data("/own", bytes(100_000))] * 500)
-            sender.send_frame(wire.PING_XID, wire.PING)
-            while not sender.pings:
-                equal(sender.result(), 0)
-            done = wire.stat(server.client().call(wire.operation(wire.EXISTS, "/own", b"\0"))).version
-        finally:
-            is_over.set()
-
-    # The sockets and the first read-ahead hold fewer than 300 of them.
-    assert done < 100
-
-
-def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
-    """Its client would stay on a member that is cut off, until its session has expired."""
-    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048).start()
-    others = [server.client(timeout_ms=600_000) for _ in range(60)]
-    client = server.client(timeout_ms=24_000)
-    client.create("/value")
-
-    stall = server.stall_disk()
-    for other in others:
-        other.send([wire.set_data("/value", bytes(500_000))])
-    wait("the requests to arrive", lambda: all(map(has_sent_all, others)))
-    client.send([wire.set_data("/value", bytes(500_000))])
-    # The queue counts as moving for a twelfth of the timeout.
-    time.sleep(4)
-    client.send_frame(wire.PING_XID, wire.PING)
-
-    assert not select.select([client.socket], [], [], 4)[0]
-    stall.stop()
-    equal(client.result(), 0)
 
 
 def test_a_close_takes_effect_without_memory_to_read_ahead(scope):

@@ -217,6 +217,43 @@ def test_a_zookeeper_observer_that_floods_its_master_with_tiny_writes_is_disconn
     check_flood_is_disconnected(observer, master, leader, others, sessions=1)
 
 
+@pytest.mark.needs("zookeeper")
+def test_a_flood_of_one_observer_leaves_the_masters_other_observer_connected(scope):
+    settings = *SETTINGS, "observerMasterPort=2191", "globalOutstandingLimit=300000"
+    cluster = Cluster(scope).configure("oo", *settings, observers=2, observer_kind="j", own_hosts=True)
+    master, leader, flooding, other = cluster.servers
+    master.configure(f"memoryLimitInMb={LIMIT_MIB}")
+    cluster.start()
+    leader.client().create("/value")
+    writer, bystander = (observer.client(timeout_ms=600_000) for observer in (flooding, other))
+    write = wire.set_data("/value", bytes(8))
+
+    with concurrent.futures.ThreadPoolExecutor() as pool, paused([leader]):
+        pool.submit(writer.send, [write] * 90_000)
+        wait("the warning", lambda: FLOOD_WARNING in master.log.read_text())
+        writer.socket.shutdown(socket.SHUT_WR)
+        enqueue(other, bystander, [write] * 100)
+
+    equal({bystander.result() for _ in range(100)}, {0})
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_zookeeper_follower_with_the_default_limit_is_no_flood_on_a_nearly_full_leader(scope):
+    raise_file_limit()
+    zookeeper, *others, leader = start(scope, "jooo", "maxClientCnxns=0").servers
+    leader.client(timeout_ms=600_000).pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(3500))
+    writers = [zookeeper.client(timeout_ms=600_000) for _ in range(3000)]
+    total = leader.mntr("proposal_count") + len(writers)
+
+    with paused(others):
+        for writer in writers:
+            writer.send([wire.set_data("/value", bytes(8))])
+        wait("the proposals", lambda: leader.mntr("proposal_count") >= total)
+
+    equal({writer.result() for writer in writers}, {0})
+    assert FLOOD_WARNING not in leader.log.read_text()
+
+
 def start_with_a_fence(scope):
     """Returns a ZooKeeper follower, the full leader, and a client of the follower whose write was denied."""
     cluster = Cluster(scope).configure("joo", *SETTINGS, "globalOutstandingLimit=100000", own_hosts=True)

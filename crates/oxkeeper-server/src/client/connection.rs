@@ -513,7 +513,10 @@ impl Connection {
     ) -> Result<(), End> {
         self.take_pending(port, scratch, out)?;
         self.read_and_take(port, scratch, out)?;
-        self.flow.forfeit_credit();
+        if self.flow.holds_grant() {
+            let goes_on = self.has_work_left(port) && !self.is_reading_in_slices();
+            self.flow.forfeit_credit(goes_on);
+        }
         self.keep_client_sending(port, scratch, out)
     }
 

@@ -27,6 +27,8 @@ pub(super) struct Flow {
     place: Option<Place>,
     /// What is left of a granted place, until the end of the turn.
     credit: Option<usize>,
+    /// A batch's granted place, which keeps the room for its credit through several turns.
+    extended: Option<Place>,
     /// Reads have used some of its last place.
     has_spent_on_reads: bool,
     /// See [`Place::finish`].
@@ -85,6 +87,7 @@ impl Flow {
         self.wait = None;
         if let Some(place) = self.place.take() {
             self.last_finish = place.finish();
+            self.extended = (place.extension() > 0).then_some(place);
         }
     }
 
@@ -126,6 +129,9 @@ impl Flow {
     /// Returns whether the place of an earlier write covers this one too.
     pub(super) fn spend_credit(&mut self, weight: usize) -> bool {
         self.credit = self.credit.and_then(|credit| credit.checked_sub(weight));
+        if !self.has_credit() {
+            self.extended = None;
+        }
         self.has_credit()
     }
 
@@ -149,15 +155,27 @@ impl Flow {
         self.has_spent_on_reads
     }
 
-    /// The queue has given the unused room to other connections by the next turn.
     #[inline]
-    pub(super) fn forfeit_credit(&mut self) {
-        self.credit = None;
+    pub(super) fn holds_grant(&self) -> bool {
+        self.credit.is_some() || self.extended.is_some()
+    }
+
+    /// Ends a turn. The queue has given the unused room to other connections by the next one, unless
+    /// a batch keeps it because it `goes_on` at once.
+    #[inline]
+    pub(super) fn forfeit_credit(&mut self, goes_on: bool) {
+        if self.extended.is_none() || !goes_on {
+            self.credit = None;
+            self.extended = None;
+        }
     }
 
     /// A write that cannot use its turn must not keep the room from others.
     pub(super) fn leave_queue(&mut self) {
         self.place = None;
+        if self.extended.take().is_some() {
+            self.credit = None;
+        }
     }
 
     /// Ends a pass that began at `start`, in microseconds. Returns when its requests arrived.
@@ -197,7 +215,7 @@ impl Flow {
         self.written_at = now;
 
         if let Some(place) = &self.place {
-            self.credit = Some(place.spare);
+            self.credit = Some(place.spare + place.extension());
         }
         self.was_queued = self.has_credit();
     }

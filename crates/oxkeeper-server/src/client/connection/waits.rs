@@ -391,7 +391,7 @@ impl Connection {
             Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
                 if self.input.is_readable || self.flow.is_in_queue() =>
             {
-                self.read_ahead_in_stall(port, scratch, out);
+                self.tend_stall(port, scratch, out);
                 return Ok(());
             }
             _ => return Ok(()),
@@ -434,11 +434,8 @@ impl Connection {
         }
     }
 
-    /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
-    /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
-    /// the send moving, because kazoo gives up on a blocked one after its session timeout divided by
-    /// the number of servers.
-    fn read_ahead_in_stall(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) {
+    /// Keeps the client of a stalled request from giving up where ZooKeeper would have served it.
+    fn tend_stall(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) {
         let Some(blocked_since) = self.flow.blocked_since.map(to_millis) else {
             return;
         };
@@ -452,6 +449,26 @@ impl Connection {
             return;
         }
 
+        // kazoo gives up on a blocked send after its session timeout divided by the number of servers.
+        // A connection's share of the queue can be too small to wake it.
+        let period = Millis(self.link.timeout().0 / SERVERS_MAX);
+        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
+        let is_due = is_held_back && now - self.input.owed_since >= period;
+        if is_due {
+            self.input.owed = SEND_WAKING_BYTES;
+            self.input.owed_since = now;
+        }
+
+        self.read_ahead_in_stall(port);
+        if is_due && self.flow.is_in_queue() && port.serves_writes_best(now - period) {
+            self.respond_to_pings(out);
+        }
+    }
+
+    /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
+    /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
+    /// the send moving.
+    fn read_ahead_in_stall(&mut self, port: &ClientPort) {
         // All writers stall together, so they must leave room for other clients' reads.
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
@@ -462,27 +479,8 @@ impl Connection {
             .min(in_count.unwrap_or(usize::MAX))
             .min(STALL_BYTES_MAX);
 
-        // A connection's share of the queue can be too small to wake a client that is blocked in a send.
-        let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
-        let is_due = is_held_back && now - self.input.owed_since >= period;
-        if is_due {
-            self.input.owed = SEND_WAKING_BYTES;
-            self.input.owed_since = now;
-        }
-
         let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
         self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
-
-        // It may wait longer than on ZooKeeper, and kazoo gives up on a ping behind its writes. That is
-        // right if another server could do better: a learner's own link may be the slow one.
-        let is_best_served_here = || {
-            matches!(port.serving.role(), Mode::Leader | Mode::Standalone)
-                && port.core.writes.has_moved_since(now - period)
-        };
-        if is_due && self.flow.is_in_queue() && is_best_served_here() {
-            self.respond_to_pings(out);
-        }
     }
 
     /// Returns whether it stopped at `bytes_max`.

@@ -9,7 +9,7 @@
 //! longer here:
 //!
 //! - The oldest write proceeds once its own size in bytes has overtaken it. No write therefore waits
-//!   for more than two *rounds*, or twice the bytes in the queue, and one other write.
+//!   for more than two *rounds*, or twice the bytes in the queue, and one other grant.
 //! - A *batch* is a backlog that is several times the usual one in the queue. It is due that many
 //!   shares, or each of its writes would need a round. All batches together get at most half.
 
@@ -24,7 +24,7 @@ const CREDIT_DIVISOR: u64 = 4;
 pub(super) struct Key {
     start: u64,
     number: u64,
-    bytes: usize,
+    pub bytes: usize,
     /// The logarithm of its connection's backlog. A few huge ones would dominate a plain mean.
     depth: usize,
     is_batch: bool,
@@ -75,8 +75,8 @@ impl<T> FairQueue<T> {
 
     /// Where a write that has just been taken ends. The debt is limited here too, or a connection would
     /// still owe for one large write after many idle rounds.
-    pub(super) fn finish(&self, key: Key) -> u64 {
-        let charge = key.bytes.div_ceil(self.shares_of(key));
+    pub(super) fn finish(&self, key: Key, extension: usize) -> u64 {
+        let charge = (key.bytes + extension).div_ceil(self.shares_of(key));
         (key.start + charge as u64).min(self.now + self.average() as u64)
     }
 
@@ -122,8 +122,7 @@ impl<T> FairQueue<T> {
         key
     }
 
-    /// Takes the next write's size and owner.
-    pub(super) fn pop(&mut self) -> Option<(usize, T)> {
+    pub(super) fn pop(&mut self) -> Option<(Key, T)> {
         let (_, &oldest) = self.by_arrival.first_key_value()?;
         let (&earliest, _) = self.waiting.first_key_value()?;
 
@@ -137,7 +136,20 @@ impl<T> FairQueue<T> {
             }
             earliest
         };
-        self.remove(next).map(|owner| (next.bytes, owner))
+        self.remove(next).map(|owner| (next, owner))
+    }
+
+    /// How much of the remaining `room` a write that has just been taken gets for those behind it. A
+    /// slow disk frees room rarely, and a batch could not join again before the others have taken it.
+    pub(super) fn extend(&mut self, key: Key, room: usize) -> usize {
+        let due = (self.shares_of(key) - 1) * self.average();
+        let extension = due.min(room / 2);
+        if extension < key.bytes {
+            return 0;
+        }
+
+        self.overtaking += extension;
+        extension
     }
 
     /// Returns `None` if the write has been taken already.

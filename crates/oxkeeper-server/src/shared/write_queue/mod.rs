@@ -22,6 +22,7 @@ use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_types::{ConnId, Millis};
+use std::collections::BTreeMap;
 
 const SLACK_DIVISOR: usize = 16;
 
@@ -64,7 +65,15 @@ struct State {
     queue: FairQueue<(usize, ConnId)>,
     /// The part of `admitted` whose connections have yet to take their turn.
     granted: usize,
+    /// What the granted places of batches have got beyond their size.
+    extensions: BTreeMap<Key, usize>,
     granted_at: Option<Millis>,
+}
+
+impl State {
+    fn extension_of(&self, key: Key) -> usize {
+        self.extensions.get(&key).copied().unwrap_or(0)
+    }
 }
 
 impl WriteQueue {
@@ -139,7 +148,6 @@ impl WriteQueue {
         Place {
             queue: self.clone(),
             key,
-            weight,
             spare,
         }
     }
@@ -159,8 +167,14 @@ impl WriteQueue {
 
         let mut granted = Vec::new();
         while left > 0
-            && let Some((weight, owner)) = state.queue.pop()
+            && let Some((key, owner)) = state.queue.pop()
         {
+            let extension = state.queue.extend(key, left.saturating_sub(key.bytes));
+            if extension > 0 {
+                state.extensions.insert(key, extension);
+            }
+
+            let weight = key.bytes + extension;
             left = left.saturating_sub(weight);
             state.granted += weight;
             state.granted_at = Some(now);
@@ -182,8 +196,7 @@ impl WriteQueue {
 pub(crate) struct Place {
     queue: Arc<WriteQueue>,
     key: Key,
-    weight: usize,
-    /// The part of `weight` for the requests after the first write.
+    /// The part of its size for the requests after the first write.
     pub spare: usize,
 }
 
@@ -195,7 +208,12 @@ impl Place {
     /// For the connection's next [`WriteQueue::join`], once the first write has proceeded.
     pub(crate) fn finish(&self) -> u64 {
         let state = lock(&self.queue.state);
-        state.queue.finish(self.key)
+        state.queue.finish(self.key, state.extension_of(self.key))
+    }
+
+    /// The further room that it was granted as a batch, which may take several turns to use.
+    pub(crate) fn extension(&self) -> usize {
+        lock(&self.queue.state).extension_of(self.key)
     }
 }
 
@@ -205,8 +223,9 @@ impl Drop for Place {
         if state.queue.remove(self.key).is_some() {
             self.queue.waiters.store(state.queue.len(), SeqCst);
         } else {
-            state.granted -= self.weight;
-            self.queue.admitted.fetch_sub(self.weight, SeqCst);
+            let weight = self.key.bytes + state.extensions.remove(&self.key).unwrap_or(0);
+            state.granted -= weight;
+            self.queue.admitted.fetch_sub(weight, SeqCst);
         }
     }
 }
@@ -226,6 +245,32 @@ mod tests {
 
         queue.on_submitted(160_000);
         assert_eq!([10_001, 1000, 1000].map(pass), [0, 10, 0]);
+    }
+
+    #[test]
+    fn a_batch_gets_half_of_a_large_commits_room_until_it_drops_its_place() {
+        let queue = Arc::new(WriteQueue::default());
+        let memory = MemoryState::default();
+        let join = |n, following| {
+            let writes = Writes {
+                first: 10_000,
+                following,
+                spare_max: 0,
+            };
+            queue.join((0, ConnId(n)), writes, 0)
+        };
+
+        let first = Vec::from_iter((1..=4).map(|n| join(n, 0)));
+        let batch = join(5, 10 << 20);
+        let later = Vec::from_iter((6..300).map(|n| join(n, 0)));
+        queue.grant(&memory, &Backlog::default(), Millis(0));
+
+        assert_eq!(batch.extension(), (FLOOR_BYTES - 50_000) / 2);
+        assert_eq!(later.iter().filter(|place| place.is_granted()).count(), 50);
+        assert_eq!(queue.room(&memory).to_commit, 0);
+
+        drop((first, batch, later));
+        assert_eq!(queue.room(&memory).to_commit, FLOOR_BYTES);
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Writers {
 
     /// Returns the connection that is served, and checks the bound on its wait.
     fn serve(&mut self) -> usize {
-        let (bytes, conn) = self.queue.pop().unwrap();
+        let (Key { bytes, .. }, conn) = self.queue.pop().unwrap();
         let it = &mut self.all[conn];
         let (served, round) = it.arrival;
         assert!(self.served - served <= 2 * round + self.largest);
@@ -85,7 +85,7 @@ impl Writers {
         self.served += bytes;
         it.written += bytes;
         if it.kind != Kind::Reconnecting {
-            it.finish = self.queue.finish(it.key.unwrap());
+            it.finish = self.queue.finish(it.key.unwrap(), 0);
         }
 
         match it.kind {

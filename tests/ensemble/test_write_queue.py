@@ -1,0 +1,132 @@
+"""A client's batch waits in the queue of writes beside a crowd that keeps the queue full."""
+
+import concurrent.futures
+import contextlib
+import select
+import socket
+import threading
+import time
+
+import pytest
+
+from harness import wire
+from harness.checks import equal, wait
+from harness.cluster import Cluster
+
+SETTINGS = "tickTime=500", "syncLimit=600", "maxSessionTimeout=600000", "maxClientCnxns=0", "admin.enableServer=true"
+WRITE = wire.set_data("/value", bytes(100_000))
+OWN_WRITE = wire.set_data("/own", bytes(100_000))
+
+
+def start(scope, layout, **conditions):
+    cluster = Cluster(scope).configure(layout, *SETTINGS, memory_limit_mib=2048, **conditions)
+    cluster.start()[-1].client().pipeline([wire.create("/value"), wire.create("/own")])
+    return cluster
+
+
+def version(client, path):
+    return wire.stat(client.call(wire.operation(wire.EXISTS, path, b"\0"))).version
+
+
+def await_queue(server):
+    wait("writes to wait", lambda: server.request("/metrics").by_label("oxkeeper_request_waits_total")["window"] > 0)
+
+
+@contextlib.contextmanager
+def writing(crowd):
+    """Each of them keeps one write in flight."""
+
+    def write(client):
+        with contextlib.suppress(OSError):
+            while not is_over.is_set():
+                client.one(WRITE)
+
+    is_over = threading.Event()
+    with concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
+        for client in crowd:
+            pool.submit(write, client)
+        try:
+            yield
+        finally:
+            is_over.set()
+            for client in crowd:
+                client.socket.shutdown(socket.SHUT_RDWR)
+
+
+def clients(server, count):
+    return [server.client(timeout_ms=600_000) for _ in range(count)]
+
+
+def results_before_ping(client, requests):
+    """Returns how many of the requests got their response before a ping that follows them."""
+    client.socket.settimeout(180)
+    client.send(requests)
+    client.send_frame(wire.PING_XID, wire.PING)
+
+    count = 0
+    while int.from_bytes(client.read_frame()[:4], signed=True) != wire.PING_XID:
+        count += 1
+    return count
+
+
+@pytest.mark.needs("cc")
+def test_a_batch_gets_many_writes_into_each_sync_of_a_slow_disk(scope):
+    [server] = start(scope, "o", sync_delay=0).servers
+    sender, *crowd = clients(server, 301)
+    server.set_sync_delay(0.3)
+
+    with writing(crowd):
+        await_queue(server)
+        before = version(sender, "/value")
+        sender.pipeline([OWN_WRITE] * 200)
+        others = version(sender, "/value") - before
+
+    # With one of its writes in each sync, more than 10,000 others would pass.
+    assert others < 4000
+
+
+@pytest.mark.needs("network")
+def test_on_the_leader_a_slow_batch_is_read_and_its_ping_answered(scope):
+    """kazoo gives up on a blocked send and on a ping, even if it gets other responses meanwhile."""
+    leader = start(scope, "ooo", link_rate=500_000).servers[-1]
+    sender = leader.client(timeout_ms=12_000)
+
+    with writing(clients(leader, 30)):
+        await_queue(leader)
+        done = results_before_ping(sender, [OWN_WRITE] * 500)
+
+    # The sockets and the first read-ahead hold fewer than 300 of them.
+    assert done < 100
+
+
+@pytest.mark.needs("network")
+def test_on_a_follower_a_ping_waits_for_the_writes_before_it(scope):
+    """Its own link may be the slow one, so the client must be free to move."""
+    follower = start(scope, "ooo", link_rate=1_000_000).servers[0]
+    sender = follower.client(timeout_ms=24_000)
+
+    with writing(clients(follower, 30)):
+        await_queue(follower)
+        equal(results_before_ping(sender, [OWN_WRITE] * 40), 40)
+
+
+@pytest.mark.needs("strace")
+def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
+    """Its client would stay on a member that is cut off, until its session has expired."""
+    [server] = start(scope, "o").servers
+    others = clients(server, 60)
+    client = server.client(timeout_ms=24_000)
+    write = wire.set_data("/value", bytes(500_000))
+
+    stall = server.stall_disk()
+    for other in others:
+        other.send([write])
+    await_queue(server)
+    client.send([write])
+    # The queue counts as moving for a twelfth of the timeout.
+    time.sleep(4)
+    client.send_frame(wire.PING_XID, wire.PING)
+
+    assert not select.select([client.socket], [], [], 4)[0]
+    stall.stop()
+    equal(client.result(), 0)
