@@ -52,9 +52,10 @@ impl WriteLoad {
         self.bytes > self.room
     }
 
-    /// Whether it takes all that the other uses of memory leave, although writes are stopped sooner.
+    /// Whether it takes three quarters of what the other uses of memory leave, although writes are
+    /// stopped sooner. The allocator and the kernel need the rest.
     pub(crate) fn is_flood(self) -> bool {
-        self.bytes > 2 * self.room
+        self.bytes > self.room + self.room / 2
     }
 
     /// Whether to stop a write of `bytes` while the load exceeds its room. The sessions that hold the
@@ -71,14 +72,14 @@ impl WriteLoad {
             return false;
         }
 
-        let is_full = self.bytes > self.room + self.room / 2;
         if bytes > SMALL_WRITE_BYTES {
+            let is_full = self.bytes > self.room + self.room / 4;
             let share = usize::try_from(self.room / 16).unwrap_or(usize::MAX);
             return is_full || has_session_more_than(share);
         }
 
         // A denial is a transaction too, so it saves nothing on a write as short as a delete.
-        is_full && self.small_bytes > SMALL_LOAD_MAX && bytes > weight(0)
+        self.small_bytes > SMALL_LOAD_MAX && bytes > weight(0)
     }
 }
 
@@ -107,7 +108,7 @@ mod tests {
             (17, 0, OpCode::SetData, 5000, 2 * MIB, true),
             (25, 0, OpCode::SetData, 5000, 0, true),
             (25, 3, OpCode::SetData, 4000, 2 * MIB, false),
-            (17, 17, OpCode::SetData, 4000, 2 * MIB, false),
+            (17, 17, OpCode::SetData, 4000, 2 * MIB, true),
             (25, 5, OpCode::SetData, 4000, 0, true),
             (25, 25, OpCode::Delete, 100, MIB, false),
             (25, 25, OpCode::CloseSession, 0, 2 * MIB, false),
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn writes_are_stopped_before_their_learner_counts_as_flooding() {
-        assert!(load(25, 25).stops(OpCode::SetData, 1000, |_| false));
-        assert!(!load(32, 32).is_flood() && load(33, 33).is_flood());
+        assert!(load(21, 21).stops(OpCode::SetData, 1000, |_| false));
+        assert!(load(21, 0).stops(OpCode::SetData, 5000, |_| false));
+        assert!(!load(24, 24).is_flood() && load(25, 25).is_flood());
     }
 }
