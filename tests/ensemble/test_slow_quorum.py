@@ -21,6 +21,7 @@ pytestmark = pytest.mark.needs("network")
 SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=600000", "forceSync=no"
 LIMIT_MIB = 64
 FLOOD_WARNING = "it forwards more requests than"
+TINY_WRITE = wire.set_data("/value", bytes(8))
 
 
 def start(scope, layout, *settings):
@@ -176,7 +177,7 @@ def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope, 
     assert acknowledged > 0
 
 
-def check_flood_is_disconnected(learner, its_server, leader, others, sessions):
+def check_flood_is_disconnected(learner, its_server, leader, others, sessions, write=TINY_WRITE):
     bulk = leader.client(timeout_ms=600_000)
     bulk.pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(3500))
     writers = [learner.client(timeout_ms=600_000) for _ in range(sessions)]
@@ -184,7 +185,7 @@ def check_flood_is_disconnected(learner, its_server, leader, others, sessions):
     def send():
         with contextlib.suppress(OSError):
             for writer in writers:
-                writer.send([wire.set_data("/value", bytes(8))] * (90_000 // sessions))
+                writer.send([TINY_WRITE] + [write] * (90_000 // sessions))
 
     with concurrent.futures.ThreadPoolExecutor() as pool, paused(others):
         pool.submit(send)
@@ -210,6 +211,13 @@ def test_a_zookeeper_follower_that_floods_the_leader_with_tiny_writes_is_disconn
 
 
 @pytest.mark.needs("zookeeper")
+def test_a_zookeeper_follower_that_floods_the_leader_with_failing_writes_is_disconnected(scope):
+    zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=300_000)
+
+    check_flood_is_disconnected(zookeeper, leader, leader, others, sessions=1, write=wire.create("/value"))
+
+
+@pytest.mark.needs("zookeeper")
 def test_a_zookeeper_observer_that_floods_its_master_with_tiny_writes_is_disconnected(scope):
     *followers, leader, observer = start_with_zookeeper_observer(scope, "oooo", "globalOutstandingLimit=300000").servers
     master, *others = sorted(followers, key=lambda follower: follower.mntr("synced_observers"), reverse=True)
@@ -226,13 +234,12 @@ def test_a_flood_of_one_observer_leaves_the_masters_other_observer_connected(sco
     cluster.start()
     leader.client().create("/value")
     writer, bystander = (observer.client(timeout_ms=600_000) for observer in (flooding, other))
-    write = wire.set_data("/value", bytes(8))
 
     with concurrent.futures.ThreadPoolExecutor() as pool, paused([leader]):
-        pool.submit(writer.send, [write] * 90_000)
+        pool.submit(writer.send, [TINY_WRITE] * 90_000)
         wait("the warning", lambda: FLOOD_WARNING in master.log.read_text())
         writer.socket.shutdown(socket.SHUT_WR)
-        enqueue(other, bystander, [write] * 100)
+        enqueue(other, bystander, [TINY_WRITE] * 100)
 
     equal({bystander.result() for _ in range(100)}, {0})
 
@@ -247,7 +254,7 @@ def test_a_zookeeper_follower_with_the_default_limit_is_no_flood_on_a_nearly_ful
 
     with paused(others):
         for writer in writers:
-            writer.send([wire.set_data("/value", bytes(8))])
+            writer.send([TINY_WRITE])
         wait("the proposals", lambda: leader.mntr("proposal_count") >= total)
 
     equal({writer.result() for writer in writers}, {0})

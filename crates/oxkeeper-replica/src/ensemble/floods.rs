@@ -61,7 +61,7 @@ impl Ensemble {
             after < flight.released() && is_relaying_freely
         });
 
-        requests.min(count) > default_max && self.write_load(service).is_flood()
+        requests.min(count) > default_max && self.write_load(service).is_flood(count)
     }
 }
 

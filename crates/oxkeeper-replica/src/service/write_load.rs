@@ -53,9 +53,10 @@ impl WriteLoad {
     }
 
     /// Whether it takes three quarters of what the other uses of memory leave, although writes are
-    /// stopped sooner. The allocator and the kernel need the rest.
-    pub(crate) fn is_flood(self) -> bool {
-        self.bytes > self.room + self.room / 2
+    /// stopped sooner. The allocator and the kernel need the rest. `count` requests that are all
+    /// errors take more than their weight, above all while they are committed.
+    pub(crate) fn is_flood(self, count: usize) -> bool {
+        self.bytes.max((count * QUEUED_BYTES) as u64) > self.room + self.room / 2
     }
 
     /// Whether to stop a write of `bytes` while the load exceeds its room. The sessions that hold the
@@ -137,6 +138,7 @@ mod tests {
     fn writes_are_stopped_before_their_learner_counts_as_flooding() {
         assert!(load(21, 21).stops(OpCode::SetData, 1000, |_| false));
         assert!(load(21, 0).stops(OpCode::SetData, 5000, |_| false));
-        assert!(!load(24, 24).is_flood() && load(25, 25).is_flood());
+        assert!(!load(24, 24).is_flood(49_000) && load(25, 25).is_flood(0));
+        assert!(load(16, 16).is_flood(50_000));
     }
 }
