@@ -18,8 +18,8 @@ WRITE = wire.set_data("/value", bytes(100_000))
 OWN_WRITE = wire.set_data("/own", bytes(100_000))
 
 
-def start(scope, layout, **conditions):
-    cluster = Cluster(scope).configure(layout, *SETTINGS, memory_limit_mib=2048, **conditions)
+def start(scope, layout, memory_limit_mib=2048, **conditions):
+    cluster = Cluster(scope).configure(layout, *SETTINGS, memory_limit_mib=memory_limit_mib, **conditions)
     cluster.start()[-1].client().pipeline([wire.create("/value"), wire.create("/own")])
     return cluster
 
@@ -57,10 +57,11 @@ def clients(server, count):
     return [server.client(timeout_ms=600_000) for _ in range(count)]
 
 
-def results_before_ping(client, requests):
+def results_before_ping(client, requests, pause=0):
     """Returns how many of the requests got their response before a ping that follows them."""
     client.socket.settimeout(180)
     client.send(requests)
+    time.sleep(pause)
     client.send_frame(wire.PING_XID, wire.PING)
 
     count = 0
@@ -86,13 +87,14 @@ def test_a_batch_gets_many_writes_into_each_sync_of_a_slow_disk(scope):
 
 
 @pytest.mark.needs("network")
-def test_on_the_leader_a_slow_batch_is_read_and_its_ping_answered(scope):
+@pytest.mark.parametrize("index", [0, 2], ids=["follower", "leader"])
+def test_a_slow_batch_is_read_and_its_ping_answered(scope, index):
     """kazoo gives up on a blocked send and on a ping, even if it gets other responses meanwhile."""
-    leader = start(scope, "ooo", link_rate=500_000).servers[-1]
-    sender = leader.client(timeout_ms=12_000)
+    server = start(scope, "ooo", link_rate=500_000).servers[index]
+    sender = server.client(timeout_ms=12_000)
 
-    with writing(clients(leader, 30)):
-        await_queue(leader)
+    with writing(clients(server, 30)):
+        await_queue(server)
         done = results_before_ping(sender, [OWN_WRITE] * 500)
 
     # The sockets and the first read-ahead hold fewer than 300 of them.
@@ -100,14 +102,18 @@ def test_on_the_leader_a_slow_batch_is_read_and_its_ping_answered(scope):
 
 
 @pytest.mark.needs("network")
-def test_on_a_follower_a_ping_waits_for_the_writes_before_it(scope):
-    """Its own link may be the slow one, so the client must be free to move."""
-    follower = start(scope, "ooo", link_rate=1_000_000).servers[0]
-    sender = follower.client(timeout_ms=24_000)
+@pytest.mark.parametrize(("index", "expected"), [(0, 1), (2, 0)], ids=["follower", "leader"])
+def test_a_ping_overtakes_a_single_write_only_on_the_leader(scope, index, expected):
+    """A follower's own link may be the slow one, so its client must be free to move."""
+    # The limit keeps the window small, so that most of the crowd waits in the queue.
+    server = start(scope, "ooo", memory_limit_mib=96, link_rate=500_000).servers[index]
+    sender = server.client(timeout_ms=24_000)
 
-    with writing(clients(follower, 30)):
-        await_queue(follower)
-        equal(results_before_ping(sender, [OWN_WRITE] * 40), 40)
+    with writing(clients(server, 70)):
+        await_queue(server)
+        # Its second write waits for a whole round. The ping follows after a twelfth of the timeout.
+        sender.one(WRITE)
+        equal(results_before_ping(sender, [WRITE], pause=3), expected)
 
 
 @pytest.mark.needs("strace")

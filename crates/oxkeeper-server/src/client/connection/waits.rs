@@ -452,7 +452,8 @@ impl Connection {
         // kazoo gives up on a blocked send after its session timeout divided by the number of servers.
         // A connection's share of the queue can be too small to wake it.
         let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let is_held_back = self.flow.is_in_queue() || now - blocked_since >= period;
+        let is_stuck = now - blocked_since >= period;
+        let is_held_back = is_stuck || self.flow.is_in_queue();
         let is_due = is_held_back && now - self.input.owed_since >= period;
         if is_due {
             self.input.owed = SEND_WAKING_BYTES;
@@ -460,7 +461,14 @@ impl Connection {
         }
 
         self.read_ahead_in_stall(port);
-        if is_due && self.flow.is_in_queue() && port.serves_writes_best(now - period) {
+        if !is_due || !self.flow.is_in_queue() {
+            return;
+        }
+
+        // kazoo also gives up on a ping behind its writes, even while they get responses. Those keep
+        // other clients connected anyway.
+        let is_advancing = !is_stuck && self.flow.is_backlogged();
+        if is_advancing || port.serves_writes_best(now - period) {
             self.respond_to_pings(out);
         }
     }
