@@ -177,9 +177,9 @@ def test_acls_through_a_zookeeper_follower_count_with_their_decoded_size(scope, 
     assert acknowledged > 0
 
 
-def check_flood_is_disconnected(learner, its_server, leader, others, sessions, write=TINY_WRITE):
+def check_flood_is_disconnected(learner, its_server, leader, others, sessions, write=TINY_WRITE, nodes=3500):
     bulk = leader.client(timeout_ms=600_000)
-    bulk.pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(3500))
+    bulk.pipeline(wire.create(f"/node-{n}", bytes(10_000)) for n in range(nodes))
     writers = [learner.client(timeout_ms=600_000) for _ in range(sessions)]
 
     def send():
@@ -214,7 +214,10 @@ def test_a_zookeeper_follower_that_floods_the_leader_with_tiny_writes_is_disconn
 def test_a_zookeeper_follower_that_floods_the_leader_with_failing_writes_is_disconnected(scope):
     zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=300_000)
 
-    check_flood_is_disconnected(zookeeper, leader, leader, others, sessions=1, write=wire.create("/value"))
+    check_flood_is_disconnected(zookeeper, leader, leader, others, sessions=1, write=wire.create("/value"), nodes=2400)
+
+    # With 35,000 errors in flight, a cgroup kills the leader when the quorum resumes.
+    assert leader.mntr("proposal_count") < 2400 + 27_000
 
 
 @pytest.mark.needs("zookeeper")
