@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import select
 import socket
+import struct
 import threading
 import time
 
@@ -58,16 +59,19 @@ def clients(server, count):
 
 
 def results_before_ping(client, requests, pause=0):
-    """Returns how many of the requests got their response before a ping that follows them."""
+    """Returns how many of the requests succeeded before a ping that follows them."""
     client.socket.settimeout(180)
     client.send(requests)
     time.sleep(pause)
     client.send_frame(wire.PING_XID, wire.PING)
 
     count = 0
-    while int.from_bytes(client.read_frame()[:4], signed=True) != wire.PING_XID:
+    while True:
+        xid, error = struct.unpack_from(">i8xi", client.read_frame())
+        equal(error, 0)
+        if xid == wire.PING_XID:
+            return count
         count += 1
-    return count
 
 
 @pytest.mark.needs("cc")
