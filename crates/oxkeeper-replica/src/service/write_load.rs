@@ -12,8 +12,8 @@ const SMALL_LOAD_MAX: usize = DEFAULT_OUTSTANDING_LIMIT * SMALL_WRITE_BYTES;
 
 /// What each request adds to [`WriteLoad::bytes`] beyond its weight. In a long queue, a tiny
 /// transaction was measured at 1,250 bytes, which is about twice what the ledger counts. It can be
-/// more just after the queues have doubled their capacity. An error changes no node, and so takes
-/// little more than its weight.
+/// more just after the queues have doubled their capacity. Errors take less, and only
+/// [`WriteLoad::is_flood`] counts them with it.
 pub(crate) const QUEUED_BYTES: usize = 512;
 
 /// What a request or a transaction adds to [`WriteLoad::small_bytes`], if its weight is `of_it`.

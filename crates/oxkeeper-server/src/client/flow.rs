@@ -25,7 +25,7 @@ pub(super) struct Flow {
     wait: Option<(Wait, Millis)>,
     /// The next request's place in the queue of writes.
     place: Option<Place>,
-    /// What is left of a granted place, until the end of the turn.
+    /// What is left of a granted place, until the end of the turn unless it is `extended`.
     credit: Option<usize>,
     /// A batch's granted place, which keeps the room for its credit through several turns.
     extended: Option<Place>,
