@@ -6,7 +6,6 @@ import itertools
 import re
 import select
 import signal
-import socket
 import threading
 
 import pytest
@@ -64,8 +63,7 @@ def results_until_closed(client, requests):
                 results.append(client.result())
         except ConnectionError:
             # ZooKeeper may close only its own direction, which leaves the sender blocked.
-            with contextlib.suppress(OSError):
-                client.socket.shutdown(socket.SHUT_WR)
+            client.shut_down()
     return results
 
 
@@ -192,8 +190,7 @@ def check_flood_is_disconnected(learner, its_server, leader, others, sessions, w
         wait("the warning", lambda: FLOOD_WARNING in its_server.log.read_text())
         # ZooKeeper may close only its own direction, which leaves the sender blocked.
         for writer in writers:
-            with contextlib.suppress(OSError):
-                writer.socket.shutdown(socket.SHUT_WR)
+            writer.shut_down()
 
     wait("the learner to serve again", lambda: version(learner.client()) == version(bulk) > 0)
     # A cgroup would also charge the sockets' buffers.
@@ -241,7 +238,7 @@ def test_a_flood_of_one_observer_leaves_the_masters_other_observer_connected(sco
     with concurrent.futures.ThreadPoolExecutor() as pool, paused([leader]):
         pool.submit(writer.send, [TINY_WRITE] * 90_000)
         wait("the warning", lambda: FLOOD_WARNING in master.log.read_text())
-        writer.socket.shutdown(socket.SHUT_WR)
+        writer.shut_down()
         enqueue(other, bystander, [TINY_WRITE] * 100)
 
     equal({bystander.result() for _ in range(100)}, {0})

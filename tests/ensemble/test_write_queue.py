@@ -51,7 +51,7 @@ def writing(crowd):
         finally:
             is_over.set()
             for client in crowd:
-                client.socket.shutdown(socket.SHUT_RDWR)
+                client.shut_down(socket.SHUT_RDWR)
 
 
 def clients(server, count):

@@ -1,5 +1,6 @@
 """A minimal ZooKeeper client. Unlike a library, it never pings, retries or reconnects by itself."""
 
+import errno
 import mmap
 import socket
 import ssl
@@ -185,6 +186,14 @@ class Client:
         """Closes the connection and leaves the session open."""
         self.input.close()
         self.socket.close()
+
+    def shut_down(self, how: int = socket.SHUT_WR) -> None:
+        """Wakes the threads that are blocked on the socket, unless a reset by the server already has."""
+        try:
+            self.socket.shutdown(how)
+        except OSError as error:
+            if error.errno != errno.ENOTCONN:
+                raise
 
     def disconnect(self) -> None:
         """Like `drop`, but with a reset. That leaves no port in TIME_WAIT, which repeated reconnects would exhaust."""
