@@ -35,6 +35,17 @@ def session(server, **options):
     return contextlib.closing(wire.Client(server.port, host=server.address, **options))
 
 
+def has_caught_up(server):
+    """Its mode alone does not show that: a member serves until it learns that it lags, and then closes its clients."""
+    if not server.mode():
+        return False
+    with contextlib.suppress(ConnectionError):
+        with session(server) as client:
+            client.sync()
+        return True
+    return False
+
+
 class ConfinedCluster(Cluster):
     def __init__(self, scope, observers):
         super().__init__(scope)
@@ -53,8 +64,8 @@ class ConfinedCluster(Cluster):
         assert not exits, f"servers have exited, where -9 is a kill: {exits}"
 
     def settle(self):
-        """Waits until all servers serve, and returns the leader."""
-        wait("all servers to serve", lambda: self.check_running() or all(server.mode() for server in self.servers))
+        """Waits until all servers have caught up, and returns the leader."""
+        wait("all servers to catch up", lambda: self.check_running() or all(map(has_caught_up, self.servers)))
         return next(server for server in self.servers if server.leads())
 
     def logged(self, text):
