@@ -45,6 +45,17 @@ impl Batch {
         self.encoded.len() + self.payload_bytes
     }
 
+    pub(crate) fn has_references(&self) -> bool {
+        !self.payloads.is_empty()
+    }
+
+    /// Empties the batch, and returns it without spare capacity.
+    pub(crate) fn take(&mut self) -> Batch {
+        self.encoded.shrink_to_fit();
+        self.payloads.shrink_to_fit();
+        std::mem::take(self)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.payloads.clear();
         self.payload_bytes = 0;

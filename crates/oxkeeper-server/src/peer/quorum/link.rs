@@ -713,6 +713,31 @@ mod tests {
     }
 
     #[test]
+    fn a_queued_diff_shares_its_transactions_with_the_history() {
+        let memory = limited_to_64_mib();
+        let txns: Vec<_> = (0..200)
+            .map(|n| bytes::Bytes::from(vec![n; 100_000]))
+            .collect();
+        let proposal = |(zxid, txn)| Packet::Proposal {
+            zxid: Zxid(zxid),
+            txn,
+        };
+        let diff = || (1..).zip(txns.clone()).map(proposal).chain([new_leader()]);
+
+        let (link, _peer) = link(Side::Leader, &memory);
+        lock(&link.queue).writing = true;
+        let mut send = link.sender(None, Some(&memory));
+        diff().for_each(|packet| send(&packet));
+        drop(send);
+        link.flush_within(Some(&memory));
+
+        let copied = txns.iter().filter(|txn| txn.is_unique()).count();
+        assert!(copied <= 1, "{copied}");
+        assert!(drain(&link) == encode(&diff().collect::<Vec<_>>()));
+        assert!(txns.iter().all(bytes::Bytes::is_unique));
+    }
+
+    #[test]
     fn a_large_proposal_reaches_an_idle_follower_without_the_leaders_disk() {
         let memory = limited_to_64_mib();
         let txn = bytes::Bytes::from(vec![0; memory.queued_txn_max() + 1]);

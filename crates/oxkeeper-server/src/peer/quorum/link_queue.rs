@@ -33,6 +33,8 @@ const LOG_READER_BYTES: usize = 128 << 10;
 /// What the writer thread sends.
 pub(super) enum Item {
     Bytes(Vec<u8>),
+    /// Shares its transactions with Zab's history. [`Queue::pop`] turns it into bytes.
+    Shared(Batch),
     Logged(LoggedRun),
     Image {
         image: ImageId,
@@ -207,7 +209,10 @@ impl Queue {
     pub(super) fn pop(&mut self) -> Option<Item> {
         match self.items.front() {
             Some(Item::Barrier) => None,
-            Some(_) => self.items.pop_front(),
+            Some(_) => self.items.pop_front().map(|item| match item {
+                Item::Shared(mut batch) => Item::Bytes(batch.take_after(0)),
+                item => item,
+            }),
             // A permit follows any item.
             None if self.owes_permit => Some(Item::Bytes(Vec::new())),
             None => self.release_held(),
@@ -376,18 +381,30 @@ impl Queue {
             return;
         }
 
-        let mut rest = self.fresh.take_after(sent);
+        let bytes = self.fresh.len() - sent;
         self.lag.sent += sent as u64;
-        self.waiting += rest.len();
-        self.metrics.deferred(rest.len());
+        self.waiting += bytes;
+        self.metrics.deferred(bytes);
 
-        match self.items.back_mut() {
-            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
-                last.reserve_exact(rest.len());
-                last.append(&mut rest);
-            }
-            _ => self.items.push_back(Item::Bytes(rest)),
+        // A DIFF cannot be left in the log, and has every write in flight. Those may already fill
+        // the memory, so there is no room for a copy.
+        let is_syncing = matches!(self.phase, Phase::Syncing { .. });
+        if is_syncing && sent == 0 && self.fresh.has_references() {
+            self.items.push_back(Item::Shared(self.fresh.take()));
+        } else {
+            let rest = self.fresh.take_after(sent);
+            self.push_bytes(rest);
         }
         self.count_memory();
+    }
+
+    fn push_bytes(&mut self, mut bytes: Vec<u8>) {
+        match self.items.back_mut() {
+            Some(Item::Bytes(last)) if last.len() + bytes.len() <= COALESCED_BYTES_MAX => {
+                last.reserve_exact(bytes.len());
+                last.append(&mut bytes);
+            }
+            _ => self.items.push_back(Item::Bytes(bytes)),
+        }
     }
 }

@@ -113,7 +113,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
                 shared.core.enqueue(ReplicaEvent::ImageSent { image });
                 written
             }
-            Item::Barrier => unreachable!("it stays in the queue"),
+            Item::Barrier | Item::Shared(_) => unreachable!("it stays in the queue"),
         };
 
         match &written {
