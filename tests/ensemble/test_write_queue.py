@@ -74,20 +74,31 @@ def results_before_ping(client, requests, pause=0):
         count += 1
 
 
+def writes_passing_a_batch(server, sender, crowd):
+    with writing(crowd):
+        await_queue(server)
+        before = version(sender, "/value")
+        sender.pipeline([OWN_WRITE] * 200)
+        return version(sender, "/value") - before
+
+
 @pytest.mark.needs("cc")
 def test_a_batch_gets_many_writes_into_each_sync_of_a_slow_disk(scope):
     [server] = start(scope, "o", sync_delay=0).servers
     sender, *crowd = clients(server, 301)
     server.set_sync_delay(0.3)
 
-    with writing(crowd):
-        await_queue(server)
-        before = version(sender, "/value")
-        sender.pipeline([OWN_WRITE] * 200)
-        others = version(sender, "/value") - before
-
     # With one of its writes in each sync, more than 10,000 others would pass.
-    assert others < 4000
+    assert writes_passing_a_batch(server, sender, crowd) < 4000
+
+
+@pytest.mark.needs("network")
+def test_a_batch_keeps_its_share_without_memory_to_read_it_ahead(scope):
+    leader = start(scope, "ooo", memory_limit_mib=128, link_rate=8_000_000).servers[2]
+    sender, *crowd = clients(leader, 301)
+
+    # A share for only what its socket holds would let more than 2,000 pass.
+    assert writes_passing_a_batch(leader, sender, crowd) < 1500
 
 
 @pytest.mark.needs("network")

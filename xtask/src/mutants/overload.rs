@@ -47,7 +47,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edits: &[
             (
                 "server/src/shared/write_queue/fair.rs",
-                "start: «last_finish.clamp(earliest, self.now + average)»,",
+                "key.start = «last_finish.clamp(earliest, self.now + average)»;",
                 "if bytes as u64 > 2 * average { u64::MAX / 2 } else { earliest }",
             ),
             (

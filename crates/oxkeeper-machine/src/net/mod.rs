@@ -379,6 +379,16 @@ impl TcpStream {
         }
     }
 
+    /// Whether unread input takes most of the kernel's buffer, so that the peer probably holds more.
+    /// False where it cannot tell. Not API.
+    #[doc(hidden)]
+    pub fn is_input_backed_up(&self) -> bool {
+        // The buffer's size includes the kernel's overhead.
+        self.kernel_socket()
+            .and_then(|socket| SockRef::from(socket).recv_buffer_size().ok())
+            .is_some_and(|buffer| self.arrived() > buffer / 2)
+    }
+
     /// Copies up to `bytes_max` of the bytes that have arrived, and leaves them unread. Returns
     /// nothing under TLS. Not API.
     #[doc(hidden)]

@@ -6,7 +6,7 @@ use super::pacing::Pacing;
 use super::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::handle::ConnectionHandle;
-use crate::shared::write_queue::{Place, WriteQueue, Writes};
+use crate::shared::write_queue::{Debt, Place, WriteQueue, Writes};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_types::{ConnId, Millis};
 use std::cmp::Reverse;
@@ -31,8 +31,7 @@ pub(super) struct Flow {
     extended: Option<Place>,
     /// Reads have used some of its last place.
     has_spent_on_reads: bool,
-    /// See [`Place::finish`].
-    last_finish: u64,
+    debt: Debt,
     /// The largest [`Writes::following`] since a write last joined the queue with nothing behind it.
     /// A batch thereby keeps its share until its end.
     most_following: usize,
@@ -86,7 +85,7 @@ impl Flow {
     pub(super) fn end_wait(&mut self) {
         self.wait = None;
         if let Some(place) = self.place.take() {
-            self.last_finish = place.finish();
+            self.debt = place.debt();
             self.extended = (place.extension() > 0).then_some(place);
         }
     }
@@ -123,7 +122,17 @@ impl Flow {
 
         self.has_spent_on_reads = false;
         let owner = (link.thread, link.conn);
-        self.place = Some(queue.join(owner, writes, self.last_finish));
+        self.place = Some(queue.join(owner, writes, self.debt));
+    }
+
+    /// A batch's first writes join the queue before the rest has arrived.
+    pub(super) fn note_following(&mut self, following: usize) {
+        if following > self.most_following
+            && let Some(place) = &mut self.place
+        {
+            self.most_following = following;
+            place.deepen(self.debt, following);
+        }
     }
 
     /// Returns whether the place of an earlier write covers this one too.

@@ -48,6 +48,8 @@ pub(super) struct Input {
     has_new_bytes: bool,
     /// The rest of the next request stays in the socket until there is memory for it.
     pub lacks_room: bool,
+    /// The read-ahead has left a full socket, behind which the client holds an unknown amount.
+    pub is_backed_up: bool,
 }
 
 /// The result of [`Input::read_ahead`].

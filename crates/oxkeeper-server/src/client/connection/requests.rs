@@ -257,20 +257,18 @@ impl Connection {
             return Ok(());
         }
 
+        // If this is too high, the unused room returns at once.
+        let others = self.requests_after(request, pass);
+        let following = others * weight;
         if self.flow.is_in_queue() {
+            self.flow.note_following(following);
             return Err(Wait::Window.into());
         }
 
-        // An estimate, as if all requests were alike. Unused room returns at once. It includes the
-        // socket, because short reads must not reduce a pipeline's share.
-        let input_bytes = pass.input_bytes + self.input.unread(&self.output.sender.socket);
-        let others = (input_bytes / request.frame_bytes).saturating_sub(1);
         let is_alone = others == 0 && self.output.sender.order.outstanding() == 0;
         if is_alone && port.core.writes.take_slack(weight) {
             return Ok(());
         }
-
-        let following = others * weight;
 
         // It cannot submit more in one turn. The input does not show the size of a read's response.
         let spare_max = if self.flow.has_spent_on_reads() {

@@ -488,7 +488,21 @@ impl Connection {
             .min(STALL_BYTES_MAX);
 
         let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
-        self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
+        let is_full = self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
+        self.input.is_backed_up = is_full && self.output.sender.socket.is_input_backed_up();
+    }
+
+    /// Estimates how many requests follow the next one, as if all were alike. It includes the socket,
+    /// because short reads must not reduce a pipeline's share.
+    pub(super) fn requests_after(&mut self, request: &Request, pass: Pass) -> usize {
+        let input_bytes = pass.input_bytes + self.input.unread(&self.output.sender.socket);
+        let seen = (input_bytes / request.frame_bytes).saturating_sub(1);
+
+        // Nor must a lack of memory, so a full socket counts like a complete read-ahead.
+        if std::mem::take(&mut self.input.is_backed_up) && seen > 0 {
+            return seen.max(STALL_REQUESTS_MAX.min(STALL_BYTES_MAX / request.frame_bytes));
+        }
+        seen
     }
 
     /// Returns whether it stopped at `bytes_max`.

@@ -30,6 +30,22 @@ pub(super) struct Key {
     is_batch: bool,
 }
 
+/// What a connection owes for its last write.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Debt {
+    start: u64,
+    bytes: usize,
+    finish: u64,
+}
+
+impl Debt {
+    /// A batch's first write often arrives alone. It must not cost the rest a whole round.
+    fn finish_with(self, shares: usize) -> u64 {
+        let charge = self.bytes.div_ceil(shares);
+        self.finish.min(self.start + charge as u64)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct FairQueue<T> {
     waiting: BTreeMap<Key, T>,
@@ -73,11 +89,16 @@ impl<T> FairQueue<T> {
         self.bytes / self.len().max(1)
     }
 
-    /// Where a write that has just been taken ends. The debt is limited here too, or a connection would
-    /// still owe for one large write after many idle rounds.
-    pub(super) fn finish(&self, key: Key, extension: usize) -> u64 {
-        let charge = (key.bytes + extension).div_ceil(self.shares_of(key));
-        (key.start + charge as u64).min(self.now + self.average() as u64)
+    /// For a write that has just been taken. The debt is limited here too, or a connection would still
+    /// owe for one large write after many idle rounds.
+    pub(super) fn debt(&self, key: Key, extension: usize) -> Debt {
+        let bytes = key.bytes + extension;
+        let charge = bytes.div_ceil(self.shares_of(key));
+        Debt {
+            start: key.start,
+            bytes,
+            finish: (key.start + charge as u64).min(self.now + self.average() as u64),
+        }
     }
 
     fn shares_of(&self, key: Key) -> usize {
@@ -91,65 +112,79 @@ impl<T> FairQueue<T> {
         of_half.clamp(1, by_backlog)
     }
 
-    /// `last_finish` is that of the connection's last write from this queue, and `following` what
-    /// waits behind this one.
-    pub(super) fn push(
-        &mut self,
-        last_finish: u64,
-        bytes: usize,
-        following: usize,
-        owner: T,
-    ) -> Key {
-        let depth = (bytes + following).max(1).ilog2() as usize;
-        let is_batch = following > 0 && depth * self.len() > self.depths + self.len();
-
-        self.bytes += bytes;
-        self.depths += depth;
-        self.batches += usize::from(is_batch);
+    /// `debt` is that of the connection's last write from this queue, and `following` what waits
+    /// behind this one.
+    pub(super) fn push(&mut self, debt: Debt, bytes: usize, following: usize, owner: T) -> Key {
         self.arrivals += 1;
-
-        let average = (self.bytes / (self.len() + 1)) as u64;
-        let earliest = self.now.saturating_sub(average / CREDIT_DIVISOR);
-        let key = Key {
-            start: last_finish.clamp(earliest, self.now + average),
-            number: self.arrivals,
-            bytes,
-            depth,
-            is_batch,
-        };
-        self.waiting.insert(key, owner);
-        self.by_arrival.insert(key.number, key);
+        let key = self.key_for(self.arrivals, debt, bytes, following);
+        self.insert(key, owner);
         key
     }
 
-    pub(super) fn pop(&mut self) -> Option<(Key, T)> {
+    /// Places a waiting write again, because more has arrived behind it. It keeps its age.
+    pub(super) fn deepen(&mut self, old: Key, debt: Debt, following: usize) -> Key {
+        let Some(owner) = self.remove(old) else {
+            return old;
+        };
+
+        let mut key = self.key_for(old.number, debt, old.bytes, following);
+        key.start = key.start.min(old.start);
+        self.insert(key, owner);
+        key
+    }
+
+    fn key_for(&self, number: u64, debt: Debt, bytes: usize, following: usize) -> Key {
+        let depth = (bytes + following).max(1).ilog2() as usize;
+        let mut key = Key {
+            start: 0,
+            number,
+            bytes,
+            depth,
+            is_batch: following > 0 && depth * self.len() > self.depths + self.len(),
+        };
+
+        let last_finish = debt.finish_with(self.shares_of(key));
+        let average = ((self.bytes + bytes) / (self.len() + 1)) as u64;
+        let earliest = self.now.saturating_sub(average / CREDIT_DIVISOR);
+        key.start = last_finish.clamp(earliest, self.now + average);
+        key
+    }
+
+    fn insert(&mut self, key: Key, owner: T) {
+        self.bytes += key.bytes;
+        self.depths += key.depth;
+        self.batches += usize::from(key.is_batch);
+        self.waiting.insert(key, owner);
+        self.by_arrival.insert(key.number, key);
+    }
+
+    /// Takes the next write. Also returns how much of `room` it gets for the writes behind it.
+    pub(super) fn pop(&mut self, room: usize) -> Option<(Key, usize, T)> {
         let (_, &oldest) = self.by_arrival.first_key_value()?;
         let (&earliest, _) = self.waiting.first_key_value()?;
 
-        let next = if self.overtaking >= oldest.bytes {
+        // An extension here would overtake further writes that are due.
+        if self.overtaking >= oldest.bytes {
             self.overtaking -= oldest.bytes;
-            oldest
-        } else {
-            self.now = self.now.max(earliest.start);
-            if earliest != oldest {
-                self.overtaking += earliest.bytes;
-            }
-            earliest
-        };
-        self.remove(next).map(|owner| (next, owner))
-    }
-
-    /// How much of the remaining `room` a write that has just been taken gets for those behind it. A
-    /// slow disk frees room rarely, and a batch could not join again before the others have taken it.
-    pub(super) fn extend(&mut self, key: Key, room: usize) -> usize {
-        let due = (self.shares_of(key) - 1) * self.average();
-        let extension = due.min(room / 2);
-        if extension < key.bytes {
-            return 0;
+            return self.remove(oldest).map(|owner| (oldest, 0, owner));
         }
 
+        self.now = self.now.max(earliest.start);
+        if earliest != oldest {
+            self.overtaking += earliest.bytes;
+        }
+
+        let owner = self.remove(earliest)?;
+        let extension = self.extension_of(earliest, room.saturating_sub(earliest.bytes));
         self.overtaking += extension;
-        extension
+        Some((earliest, extension, owner))
+    }
+
+    /// A slow disk frees room rarely, and a batch could not join again before the others have taken it.
+    fn extension_of(&self, key: Key, room: usize) -> usize {
+        let due = (self.shares_of(key) - 1) * self.average();
+        let extension = due.min(room / 2);
+        if extension < key.bytes { 0 } else { extension }
     }
 
     /// Returns `None` if the write has been taken already.

@@ -13,6 +13,7 @@ mod commit_window;
 mod fair;
 
 pub(crate) use commit_window::{CommitWindow, Round};
+pub(crate) use fair::Debt;
 
 use super::backlog::Backlog;
 use super::memory::{Account, MemoryState};
@@ -134,15 +135,13 @@ impl WriteQueue {
         self: &Arc<WriteQueue>,
         owner: (usize, ConnId),
         writes: Writes,
-        last_finish: u64,
+        debt: Debt,
     ) -> Place {
         let mut state = lock(&self.state);
         let room = state.queue.average().saturating_sub(writes.first);
         let spare = writes.spare_max.min(room);
         let weight = writes.first + spare;
-        let key = state
-            .queue
-            .push(last_finish, weight, writes.following, owner);
+        let key = state.queue.push(debt, weight, writes.following, owner);
         self.waiters.store(state.queue.len(), SeqCst);
 
         Place {
@@ -167,9 +166,8 @@ impl WriteQueue {
 
         let mut granted = Vec::new();
         while left > 0
-            && let Some((key, owner)) = state.queue.pop()
+            && let Some((key, extension, owner)) = state.queue.pop(left)
         {
-            let extension = state.queue.extend(key, left.saturating_sub(key.bytes));
             if extension > 0 {
                 state.extensions.insert(key, extension);
             }
@@ -205,10 +203,17 @@ impl Place {
         !lock(&self.queue.state).queue.contains(self.key)
     }
 
+    /// `debt` is the one with which it joined.
+    pub(crate) fn deepen(&mut self, debt: Debt, following: usize) {
+        self.key = lock(&self.queue.state)
+            .queue
+            .deepen(self.key, debt, following);
+    }
+
     /// For the connection's next [`WriteQueue::join`], once the first write has proceeded.
-    pub(crate) fn finish(&self) -> u64 {
+    pub(crate) fn debt(&self) -> Debt {
         let state = lock(&self.queue.state);
-        state.queue.finish(self.key, state.extension_of(self.key))
+        state.queue.debt(self.key, state.extension_of(self.key))
     }
 
     /// The further room that it was granted as a batch, which may take several turns to use.
@@ -257,7 +262,7 @@ mod tests {
                 following,
                 spare_max: 0,
             };
-            queue.join((0, ConnId(n)), writes, 0)
+            queue.join((0, ConnId(n)), writes, Debt::default())
         };
 
         let first = Vec::from_iter((1..=4).map(|n| join(n, 0)));
@@ -285,7 +290,8 @@ mod tests {
             first: FLOOR_BYTES,
             ..Writes::default()
         };
-        let [first, second, third] = [1, 2, 3].map(|n| queue.join((0, ConnId(n)), writes, 0));
+        let [first, second, third] =
+            [1, 2, 3].map(|n| queue.join((0, ConnId(n)), writes, Debt::default()));
         assert_eq!(grant(), []);
         assert!(!queue.has_moved_since(Millis(0)));
 

@@ -19,8 +19,7 @@ enum Kind {
 struct Writer {
     kind: Kind,
     bytes: usize,
-    key: Option<Key>,
-    finish: u64,
+    debt: Debt,
     written: usize,
     /// The bytes that had been served when its write arrived, and those then in the queue.
     arrival: (usize, usize),
@@ -33,7 +32,10 @@ struct Writers {
     /// Single writers return after this many further writes.
     away_for: usize,
     away: VecDeque<usize>,
+    /// The room at each grant, for a batch's extension.
+    room: usize,
     served: usize,
+    /// The largest write or grant.
     largest: usize,
 }
 
@@ -54,8 +56,7 @@ impl Writers {
         self.all.push(Writer {
             kind,
             bytes,
-            key: None,
-            finish: 0,
+            debt: Debt::default(),
             written: 0,
             arrival: (0, 0),
         });
@@ -65,27 +66,42 @@ impl Writers {
         conn
     }
 
+    /// Turns a waiting writer into a pipeline.
+    fn deepen(&mut self, conn: usize, count: usize) {
+        let it = &mut self.all[conn];
+        it.kind = Kind::Pipeline(count);
+        let (&key, _) = self
+            .queue
+            .waiting
+            .iter()
+            .find(|(_, owner)| **owner == conn)
+            .unwrap();
+        self.queue.deepen(key, it.debt, count * it.bytes);
+    }
+
     fn write(&mut self, conn: usize) {
         let it = &mut self.all[conn];
         let following = match it.kind {
             Kind::Pipeline(count) => count * it.bytes,
             _ => 0,
         };
-        it.key = Some(self.queue.push(it.finish, it.bytes, following, conn));
+        self.queue.push(it.debt, it.bytes, following, conn);
         it.arrival = (self.served, self.queue.bytes);
     }
 
     /// Returns the connection that is served, and checks the bound on its wait.
     fn serve(&mut self) -> usize {
-        let (Key { bytes, .. }, conn) = self.queue.pop().unwrap();
+        let (key, extension, conn) = self.queue.pop(self.room).unwrap();
         let it = &mut self.all[conn];
         let (served, round) = it.arrival;
         assert!(self.served - served <= 2 * round + self.largest);
 
+        let bytes = key.bytes + extension;
+        self.largest = self.largest.max(bytes);
         self.served += bytes;
         it.written += bytes;
         if it.kind != Kind::Reconnecting {
-            it.finish = self.queue.finish(it.key.unwrap(), 0);
+            it.debt = self.queue.debt(key, extension);
         }
 
         match it.kind {
@@ -173,6 +189,23 @@ fn a_batch_shares_the_queue_with_a_crowd_as_with_one_writer() {
 }
 
 #[test]
+fn a_batch_whose_first_writes_arrived_alone_does_not_wait_for_a_round() {
+    let mut writers = Writers::new(&[(100_000, 300)]);
+    writers.away_for = 30;
+    writers.serve_many(3000);
+
+    let batch = writers.add(Kind::Quiet, 100_000);
+    writers.wait_of(batch);
+    writers.write(batch);
+    writers.deepen(batch, 160);
+
+    for _ in 0..10 {
+        let wait = writers.wait_of(batch);
+        assert!(wait <= 2 * writers.largest, "{wait}");
+    }
+}
+
+#[test]
 fn a_much_deeper_pipeline_gets_no_more_than_its_part_of_all_backlogs() {
     for (depth, percents) in [(5, 2..=3), (30, 10..=20), (1000, 25..=55)] {
         let mut writers = Writers::default();
@@ -213,7 +246,12 @@ fn no_write_of_a_random_mixture_waits_for_more_than_two_rounds() {
             writers.add(kind, 300 << r.index(12));
         }
         writers.away_for = r.index(count);
-        writers.serve_many(3000);
+        writers.room = *r.pick(&[0, 100_000, 16 << 20]);
+        for _ in 0..3 {
+            writers.serve_many(1000);
+            let newest = writers.queue.by_arrival.values().next_back().unwrap();
+            writers.deepen(writers.queue.waiting[newest], 1 << r.index(8));
+        }
 
         // A write that starves is never served, so `serve` would not notice it.
         for key in writers.queue.by_arrival.values() {
