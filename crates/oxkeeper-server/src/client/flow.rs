@@ -125,6 +125,10 @@ impl Flow {
         self.place = Some(queue.join(owner, writes, self.debt));
     }
 
+    pub(super) fn has_following(&self) -> bool {
+        self.most_following > 0
+    }
+
     /// A batch's first writes join the queue before the rest has arrived.
     pub(super) fn note_following(&mut self, following: usize) {
         if following > self.most_following

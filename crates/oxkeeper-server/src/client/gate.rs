@@ -284,5 +284,30 @@ impl Write {
     }
 }
 
+/// A ping behind a write that is in the queue. kazoo gives up on it even while earlier writes get
+/// responses.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ping {
+    /// This server is the leader or standalone.
+    pub is_primary: bool,
+    pub has_queue_moved: bool,
+    /// Its previous write has just left the queue, and that response keeps other clients anyway.
+    pub has_just_advanced: bool,
+    /// Further writes follow the one in the queue.
+    pub has_backlog: bool,
+    pub blocked_for: Millis,
+    pub timeout: Millis,
+}
+
+impl Ping {
+    /// A response keeps the client on this server, which is wrong if another would serve it better.
+    /// A queue that stands still may be cut off, and a learner's own link may be the slow one.
+    pub(super) fn overtakes(self) -> bool {
+        // Several batches take turns at a slow disk's commits. Clients ping at this interval.
+        let awaits_turn = self.has_backlog && self.blocked_for < Millis(self.timeout.0 / 3);
+        self.has_queue_moved && (self.is_primary || self.has_just_advanced || awaits_turn)
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -21,8 +21,8 @@ use oxkeeper_machine::sync::mpsc::Sender;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::output::Mode;
+use oxkeeper_types::ConnId;
 use oxkeeper_types::ensemble::HostPort;
-use oxkeeper_types::{ConnId, Millis};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
@@ -199,13 +199,6 @@ impl ClientPort {
     #[inline]
     pub(super) fn is_held(&self) -> bool {
         self.serving.role() == Mode::Looking
-    }
-
-    /// Whether a client whose writes wait would gain nothing by moving to another server. A learner's
-    /// own link may be the slow one, and a queue that has not moved `since` may be cut off.
-    pub(super) fn serves_writes_best(&self, since: Millis) -> bool {
-        matches!(self.serving.role(), Mode::Leader | Mode::Standalone)
-            && self.core.writes.has_moved_since(since)
     }
 
     /// Wakes the waiting writes for which there is room now.

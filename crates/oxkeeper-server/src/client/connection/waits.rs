@@ -5,7 +5,7 @@ use super::Connection;
 use crate::client::end::{End, Stop};
 use crate::client::gap::Gap;
 use crate::client::gate::{
-    Basics, Decision, Demand, Outstanding, Pipeline, Read, Write, patience, wait_max,
+    Basics, Decision, Demand, Outstanding, Ping, Pipeline, Read, Write, patience, wait_max,
 };
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
@@ -465,10 +465,15 @@ impl Connection {
             return;
         }
 
-        // kazoo also gives up on a ping behind its writes, even while they get responses. Those keep
-        // other clients connected anyway.
-        let is_advancing = !is_stuck && self.flow.is_backlogged();
-        if is_advancing || port.serves_writes_best(now - period) {
+        let ping = Ping {
+            is_primary: matches!(port.serving.role(), Mode::Leader | Mode::Standalone),
+            has_queue_moved: port.core.writes.has_moved_since(now - period),
+            has_just_advanced: !is_stuck && self.flow.is_backlogged(),
+            has_backlog: self.flow.has_following(),
+            blocked_for: now - blocked_since,
+            timeout: self.link.timeout(),
+        };
+        if ping.overtakes() {
             self.respond_to_pings(out);
         }
     }

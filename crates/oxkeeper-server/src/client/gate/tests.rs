@@ -366,3 +366,34 @@ fn a_write_waits_for_its_pipeline_the_throttle_a_pause_or_the_queue() {
         ],
     );
 }
+
+#[test]
+fn a_ping_overtakes_writes_unless_its_client_should_move() {
+    let rows: [Row<Ping, bool>; _] = [
+        ("a single write on a learner", |_| {}, false),
+        ("on the leader", |it| it.is_primary = true, true),
+        ("just advanced", |it| it.has_just_advanced = true, true),
+        ("a batch awaits its turn", |it| it.has_backlog = true, true),
+        (
+            "a batch is stuck",
+            |it| (it.has_backlog, it.blocked_for) = (true, Millis(4000)),
+            false,
+        ),
+    ];
+
+    for (name, change, expected) in rows {
+        let mut ping = Ping {
+            is_primary: false,
+            has_queue_moved: true,
+            has_just_advanced: false,
+            has_backlog: false,
+            blocked_for: Millis(3999),
+            timeout: Millis(12_000),
+        };
+        change(&mut ping);
+        assert_eq!(ping.overtakes(), expected, "{name}");
+
+        ping.has_queue_moved = false;
+        assert!(!ping.overtakes(), "{name}, in a queue that stands still");
+    }
+}
