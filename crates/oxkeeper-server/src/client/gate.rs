@@ -295,6 +295,7 @@ pub(super) struct Ping {
     pub has_just_advanced: bool,
     /// Further writes follow the one in the queue.
     pub has_backlog: bool,
+    pub room: Room,
     pub blocked_for: Millis,
     pub timeout: Millis,
 }
@@ -303,8 +304,12 @@ impl Ping {
     /// A response keeps the client on this server, which is wrong if another would serve it better.
     /// A queue that stands still may be cut off, and a learner's own link may be the slow one.
     pub(super) fn overtakes(self) -> bool {
-        // Several batches take turns at a slow disk's commits. Clients ping at this interval.
-        let awaits_turn = self.has_backlog && self.blocked_for < Millis(self.timeout.0 / 3);
+        // If only memory limits the window, the link is fast, and batches take turns at a slow
+        // disk's commits. Clients ping after a third of the timeout.
+        let awaits_turn = self.has_backlog
+            && self.room.to_commit > self.room.in_memory
+            && self.blocked_for < Millis(self.timeout.0 / 3);
+
         self.has_queue_moved && (self.is_primary || self.has_just_advanced || awaits_turn)
     }
 }

@@ -470,6 +470,7 @@ impl Connection {
             has_queue_moved: port.core.writes.has_moved_since(now - period),
             has_just_advanced: !is_stuck && self.flow.is_backlogged(),
             has_backlog: self.flow.has_following(),
+            room: port.core.writes.room(&port.core.memory),
             blocked_for: now - blocked_since,
             timeout: self.link.timeout(),
         };

@@ -375,6 +375,11 @@ fn a_ping_overtakes_writes_unless_its_client_should_move() {
         ("just advanced", |it| it.has_just_advanced = true, true),
         ("a batch awaits its turn", |it| it.has_backlog = true, true),
         (
+            "a batch on a slow link",
+            |it| (it.has_backlog, it.room.to_commit) = (true, 0),
+            false,
+        ),
+        (
             "a batch is stuck",
             |it| (it.has_backlog, it.blocked_for) = (true, Millis(4000)),
             false,
@@ -387,6 +392,10 @@ fn a_ping_overtakes_writes_unless_its_client_should_move() {
             has_queue_moved: true,
             has_just_advanced: false,
             has_backlog: false,
+            room: Room {
+                to_commit: WINDOW,
+                in_memory: 0,
+            },
             blocked_for: Millis(3999),
             timeout: Millis(12_000),
         };
