@@ -151,3 +151,32 @@ def test_a_ping_does_not_overtake_writes_in_a_queue_that_stands_still(scope):
     assert not select.select([client.socket], [], [], 4)[0]
     stall.stop()
     equal(client.result(), 0)
+
+
+@pytest.mark.needs("cc")
+def test_a_client_that_has_paused_is_not_closed_for_larger_writes(scope):
+    """Both of its writes wait in the queue, like those of a writer that keeps the queue full."""
+    [server] = start(scope, "o", memory_limit_mib=64, sync_delay=0).servers
+    quiet, *crowd = clients(server, 101)
+
+    def write_all(sync_delay):
+        server.set_sync_delay(sync_delay)
+        for client in crowd:
+            client.send([wire.set_data("/value", bytes(60_000))])
+        quiet.send([wire.set_data("/value", bytes(70_000))])
+
+    write_all(sync_delay=1)
+    await_queue(server)
+    server.set_sync_delay(0)
+    equal({client.result() for client in (*crowd, quiet)}, {0})
+    time.sleep(2)
+
+    # These are read after a sixth of their timeout, although there is no room for them.
+    large = [server.client(timeout_ms=12_000) for _ in range(100)]
+    write_all(sync_delay=6)
+    with concurrent.futures.ThreadPoolExecutor(len(large)) as pool:
+        for client in large:
+            pool.submit(client.send, [wire.set_data("/value", bytes(300_000))])
+        wait("evictions", lambda: server.log.read_text().count("memory is short") >= 10)
+        server.set_sync_delay(0)
+    equal(quiet.result(), 0)

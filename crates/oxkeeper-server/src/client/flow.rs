@@ -19,6 +19,9 @@ const BURST_BYTES: usize = 64 << 10;
 /// A heavy writer that stops counts as a light one again within two seconds.
 const WRITTEN_BYTES_MAX: usize = BURST_BYTES + 2000 * LIGHT_RATE;
 
+/// A client that writes this long after its last response does not keep the queue full.
+const PAUSE: Millis = Millis(1000);
+
 #[derive(Default)]
 pub(super) struct Flow {
     /// Why the next request waits, and since when.
@@ -35,7 +38,7 @@ pub(super) struct Flow {
     /// The largest [`Writes::following`] since a write last joined the queue with nothing behind it.
     /// A batch thereby keeps its share until its end.
     most_following: usize,
-    /// Its last write came through the queue.
+    /// Its last write came through the queue, and it has not paused since.
     was_queued: bool,
     /// Since when, in microseconds, the next request has been complete but unable to start.
     pub blocked_since: Option<u64>,
@@ -107,6 +110,11 @@ impl Flow {
     #[inline]
     pub(super) fn is_backlogged(&self) -> bool {
         self.was_queued && self.is_in_queue() || self.reason() == Some(Wait::Pipeline)
+    }
+
+    /// Call this before a write joins the queue with none in flight.
+    pub(super) fn note_idle_for(&mut self, time: Millis) {
+        self.was_queued &= time < PAUSE;
     }
 
     pub(super) fn join(

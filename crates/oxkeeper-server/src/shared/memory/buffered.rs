@@ -27,7 +27,7 @@ pub(crate) struct Buffered {
     /// server.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
-    /// Its pipeline is full, or its write waits in the queue of writes as its previous one did.
+    /// Its pipeline is full, or its write waits in the queue of writes right after its previous one did.
     pub is_backlogged: AtomicBool,
     pub socket: Mutex<Weak<TcpStream>>,
 }
