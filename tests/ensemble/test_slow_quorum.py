@@ -155,7 +155,8 @@ def test_small_writes_through_a_zookeeper_follower_with_a_long_queue_keep_the_li
     zookeeper, *others, leader = start_with_zookeeper_follower(scope, outstanding_limit=100_000)
     writers = [zookeeper.client(timeout_ms=600_000) for _ in range(40)]
 
-    acknowledged = flood_paused_quorum(others, leader, writers, [wire.set_data("/value", bytes(3900))] * 500)
+    # From about 20,000 writes, their denials alone count as a flood.
+    acknowledged = flood_paused_quorum(others, leader, writers, [wire.set_data("/value", bytes(3900))] * 350)
 
     assert leader.peak_mib() < LIMIT_MIB
     assert acknowledged > 0
