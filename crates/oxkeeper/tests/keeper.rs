@@ -436,10 +436,9 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
     let before = server.status("VmHWM:");
     assert_eq!(client.status((5, vec![0; 128 << 20])), BadArguments);
     assert_ne!(client.stat("/a").czxid, Zxid::ZERO);
-    assert!(
-        server.status("VmHWM:") - before < 64 << 10,
-        "the request was buffered"
-    );
+    // Linux updates this peak lazily from approximate counters, so it can fall.
+    let grown = server.status("VmHWM:").saturating_sub(before);
+    assert!(grown < 64 << 10, "the request was buffered");
 }
 
 #[test]
