@@ -20,7 +20,7 @@ const BURST_BYTES: usize = 64 << 10;
 const WRITTEN_BYTES_MAX: usize = BURST_BYTES + 2000 * LIGHT_RATE;
 
 /// A client that writes this long after its last response does not keep the queue full.
-const PAUSE: Millis = Millis(1000);
+const IDLE_MIN: Millis = Millis(1000);
 
 #[derive(Default)]
 pub(super) struct Flow {
@@ -114,7 +114,7 @@ impl Flow {
 
     /// Call this before a write joins the queue with none in flight.
     pub(super) fn note_idle_for(&mut self, time: Millis) {
-        self.was_queued &= time < PAUSE;
+        self.was_queued &= time < IDLE_MIN;
     }
 
     pub(super) fn join(

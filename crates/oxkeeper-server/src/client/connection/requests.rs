@@ -266,10 +266,11 @@ impl Connection {
         }
 
         let is_alone = others == 0 && self.output.sender.order.outstanding() == 0;
-        if is_alone && port.core.writes.take_slack(weight) {
-            return Ok(());
-        }
         if is_alone {
+            if port.core.writes.take_slack(weight) {
+                return Ok(());
+            }
+
             let responded_at = Millis(self.link.figures.last_response.load(Relaxed));
             self.flow
                 .note_idle_for(port.serving.clock.now().wall - responded_at);

@@ -113,7 +113,8 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
                 shared.core.enqueue(ReplicaEvent::ImageSent { image });
                 written
             }
-            Item::Barrier | Item::Shared(_) => unreachable!("it stays in the queue"),
+            Item::Barrier => unreachable!("it stays in the queue"),
+            Item::Shared(_) => unreachable!("the queue turns it into bytes"),
         };
 
         match &written {

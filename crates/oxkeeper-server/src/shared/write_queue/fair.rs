@@ -175,13 +175,13 @@ impl<T> FairQueue<T> {
         }
 
         let owner = self.remove(earliest)?;
-        let extension = self.extension_of(earliest, room.saturating_sub(earliest.bytes));
+        let extension = self.due_extension(earliest, room.saturating_sub(earliest.bytes));
         self.overtaking += extension;
         Some((earliest, extension, owner))
     }
 
     /// A slow disk frees room rarely, and a batch could not join again before the others have taken it.
-    fn extension_of(&self, key: Key, room: usize) -> usize {
+    fn due_extension(&self, key: Key, room: usize) -> usize {
         let due = (self.shares_of(key) - 1) * self.average();
         let extension = due.min(room / 2);
         if extension < key.bytes { 0 } else { extension }
