@@ -75,7 +75,7 @@ def test_a_lagging_member_sends_its_clients_away_and_gets_one_snapshot(cluster, 
         write(writer, 2 * LIMIT_MIB)
         write_until(writer, "the member to stop serving", lambda: not slow.mode())
 
-        assert "more than syncLimit behind the leader" in slow.log.read_text()
+        slow.logs("more than syncLimit behind the leader")
         assert "caught up with the leader" in slow.query("srvr")
         wait("its client to be closed", lambda: is_refused(lambda: reader.exists("/")))
         assert is_refused(slow.client)
@@ -151,7 +151,8 @@ def test_a_backlog_beyond_the_memory_comes_from_the_log(cluster, kind):
     reader.sync()
     equal(reader.call(wire.get_data("/value")), writer.call(wire.get_data("/value")))
     equal(snapshots_sent(leader), before)
-    assert "from the log" in leader.log.read_text() and leader.peak_mib() < LIMIT_MIB
+    leader.logs("from the log")
+    assert leader.peak_mib() < LIMIT_MIB
 
 
 def test_writes_resume_when_the_quorum_needs_a_lagging_member(cluster):

@@ -117,7 +117,7 @@ def test_a_small_multi_through_a_zookeeper_follower_counts_with_its_parts(scope)
             wait("the proposals", lambda: leader.mntr("proposal_count") > len(requests))
         acknowledged = pipeline.result().count(0)
 
-    assert "no memory to queue it" in leader.log.read_text()
+    leader.logs("no memory to queue it")
     assert leader.peak_mib() < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged * len(parts))
@@ -136,7 +136,7 @@ def test_a_batch_of_small_writes_does_not_pay_for_uploaders_on_a_zookeeper_follo
         count = bystander.send([wire.set_data("/value", bytes(1000))] * 100)
         wait("the batch", lambda: leader.mntr("proposal_count") >= before + len(uploaders) + count)
 
-    assert "no memory to queue it" in leader.log.read_text()
+    leader.logs("no memory to queue it")
     equal({bystander.result() for _ in range(count)}, {0})
 
 
@@ -188,7 +188,7 @@ def check_flood_is_disconnected(learner, its_server, leader, others, sessions, w
 
     with concurrent.futures.ThreadPoolExecutor() as pool, paused(others):
         pool.submit(send)
-        wait("the warning", lambda: FLOOD_WARNING in its_server.log.read_text())
+        its_server.logs(FLOOD_WARNING)
         # ZooKeeper may close only its own direction, which leaves the sender blocked.
         for writer in writers:
             writer.shut_down()
@@ -238,7 +238,7 @@ def test_a_flood_of_one_observer_leaves_the_masters_other_observer_connected(sco
 
     with concurrent.futures.ThreadPoolExecutor() as pool, paused([leader]):
         pool.submit(writer.send, [TINY_WRITE] * 90_000)
-        wait("the warning", lambda: FLOOD_WARNING in master.log.read_text())
+        master.logs(FLOOD_WARNING)
         writer.shut_down()
         enqueue(other, bystander, [TINY_WRITE] * 100)
 

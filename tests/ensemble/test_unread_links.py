@@ -225,7 +225,7 @@ def test_a_stalled_master_sends_its_observers_backlog(scope, kind):
     observer.process.send_signal(signal.SIGCONT)
 
     wait("the last write to reach the observer", lambda: client.exists("/last"))
-    assert "its backlog is sent from the log" in master.log.read_text()
+    master.logs("its backlog is sent from the log")
 
 
 def check_session_survives_stalled_reads(sender, learner, leader):

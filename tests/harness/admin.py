@@ -34,9 +34,6 @@ class Server(launcher.Server):
         wait("a serving server", lambda: self.command("ruok").json["error"] is None)
         return self
 
-    def logs(self, text: str) -> None:
-        wait(f"{text!r} in the log", lambda: text in self.log.read_text())
-
     def await_transaction(self, path: str) -> None:
         """Waits until this server has logged a write to `path`. A response shows only that a quorum has."""
         wait(

@@ -186,6 +186,10 @@ class Server(Process):
     def mntr(self, name: str) -> float:
         return float(dict(line.split("\t") for line in self.query("mntr").splitlines())[f"zk_{name}"])
 
+    def logs(self, text: str) -> None:
+        """Waits for the text. A thread writes the log, so a line can appear after the effect that it reports."""
+        wait(f"{text!r} in the log", lambda: text in self.log.read_text())
+
     def mode(self, timeout: float = 60) -> str | None:
         """None while the server does not serve."""
         match = re.search("Mode: (.*)", self.query("srvr", timeout))

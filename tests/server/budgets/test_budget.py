@@ -360,7 +360,7 @@ def test_multis_of_many_small_operations_stay_within_the_limit(scope):
 
     assert sum(in_parallel(fill, clients)) > len(clients)
     equal(clients[0].one(multi(*[put("/", 0)] * 45_000)), REFUSED)
-    wait("the warning", lambda: "no memory for so many operations" in server.log.read_text())
+    server.logs("no memory for so many operations")
     check_peak(server, limit=64)
 
 

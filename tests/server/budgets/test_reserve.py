@@ -152,4 +152,5 @@ def test_equally_full_members_keep_their_leader(scope):
         client.until_refused(lambda _: create(f"/more-{next(names)}", 5000), 1)
 
         # On a busy machine the leader's resident memory can reach the backstop, and the members are then not equally full.
-        assert by_role(servers)[0] is leader or "MiB are resident" in leader.log.read_text()
+        if by_role(servers)[0] is not leader:
+            leader.logs("MiB are resident")
