@@ -74,11 +74,11 @@ def results_before_ping(client, requests, pause=0):
         count += 1
 
 
-def writes_passing_a_batch(server, sender, crowd):
+def writes_passing_a_batch(server, sender, crowd, batch=(OWN_WRITE,) * 200):
     with writing(crowd):
         await_queue(server)
         before = version(sender, "/value")
-        sender.pipeline([OWN_WRITE] * 200)
+        sender.pipeline(batch)
         return version(sender, "/value") - before
 
 
@@ -99,6 +99,48 @@ def test_a_batch_keeps_its_share_without_memory_to_read_it_ahead(scope):
 
     # A share for only what its socket holds would let more than 2,000 pass.
     assert writes_passing_a_batch(leader, sender, crowd) < 1500
+
+
+@pytest.mark.needs("network")
+def test_the_reads_of_a_batch_do_not_use_up_its_share_of_a_slow_link(scope):
+    leader = start(scope, "ooo", link_rate=1_000_000).servers[2]
+    sender, *crowd = clients(leader, 31)
+    sender.call(OWN_WRITE)
+    batch = [wire.set_data("/value", bytes(100)), wire.get_data("/own")] * 100
+
+    # If the responses counted, it would need a dozen rounds of the crowd. Its own writes count too.
+    assert writes_passing_a_batch(leader, sender, crowd, batch) < 100 + 6 * len(crowd)
+
+
+@pytest.mark.needs("network")
+def test_an_advancing_batch_is_not_read_far_beyond_a_thousand_requests(scope):
+    """Each of them would renew the session, long after the client has frozen."""
+    leader = start(scope, "ooo", link_rate=1_000_000).servers[2]
+    sender = leader.client(timeout_ms=12_000)
+
+    with writing(clients(leader, 30)):
+        await_queue(leader)
+        sender.socket.settimeout(25)
+        with contextlib.suppress(TimeoutError):
+            sender.send([wire.set_data("/own", bytes(5000))] * 20_000)
+
+        # Without the bound, 2 MiB more would be read in every second.
+        assert leader.request("/metrics").by_label("oxkeeper_memory_ledger_bytes")["buffers"] < 32 << 20
+
+
+@pytest.mark.needs("cc")
+def test_a_ping_overtakes_a_read_that_waits_for_its_batchs_writes(scope):
+    [server] = start(scope, "o", sync_delay=0).servers
+    sender = server.client(timeout_ms=12_000)
+    crowd = clients(server, 200)
+    server.set_sync_delay(1)
+
+    with writing(crowd):
+        await_queue(server)
+        done = results_before_ping(sender, [OWN_WRITE, wire.get_data("/")] * 120, pause=3)
+        server.set_sync_delay(0)
+
+    assert done < 200
 
 
 @pytest.mark.needs("network")
@@ -161,6 +203,9 @@ def test_a_client_that_has_paused_is_not_closed_for_larger_writes(scope):
 
     def write_all(sync_delay):
         server.set_sync_delay(sync_delay)
+        # A read does not end the pause.
+        for client in (*crowd, quiet):
+            client.exists("/value")
         for client in crowd:
             client.send([wire.set_data("/value", bytes(60_000))])
         quiet.send([wire.set_data("/value", bytes(70_000))])

@@ -19,7 +19,7 @@ const BURST_BYTES: usize = 64 << 10;
 /// A heavy writer that stops counts as a light one again within two seconds.
 const WRITTEN_BYTES_MAX: usize = BURST_BYTES + 2000 * LIGHT_RATE;
 
-/// A client that writes this long after its last response does not keep the queue full.
+/// A client that writes this long after its last write's response does not keep the queue full.
 const IDLE_MIN: Millis = Millis(1000);
 
 #[derive(Default)]
@@ -106,6 +106,11 @@ impl Flow {
         self.place.is_some()
     }
 
+    /// Whether its next request is a write in the queue, or waits for the writes that came through it.
+    pub(super) fn depends_on_queue(&self) -> bool {
+        self.is_in_queue() || self.was_queued && self.reason() == Some(Wait::Pipeline)
+    }
+
     /// Whether it is one of the connections that keep the queue or the window full.
     #[inline]
     pub(super) fn is_backlogged(&self) -> bool {
@@ -161,13 +166,9 @@ impl Flow {
         self.credit.is_some()
     }
 
-    /// Returns true if there was credit, but too little for this read.
+    /// Returns true if the credit is too little for this read.
     #[inline]
     pub(super) fn spend_on_read(&mut self, read_bytes: usize) -> bool {
-        if !self.has_credit() {
-            return false;
-        }
-
         self.has_spent_on_reads = true;
         !self.spend_credit(read_bytes)
     }

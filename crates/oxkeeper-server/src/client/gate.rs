@@ -206,13 +206,20 @@ impl Pipeline {
             || of_commits && self.write_bytes > 0 && self.write_bytes / 3 >= self.room.to_commit
     }
 
+    /// Whether a read needs the credit of a place in the queue of writes. Below its share of the
+    /// memory it takes nothing from that queue, because its response crosses no link to the quorum.
+    #[inline]
+    pub(super) fn needs_credit_to_read(self) -> bool {
+        self.has_its_share(false)
+    }
+
     /// `has_credit` if the place of an earlier write in the queue of writes has room left.
     #[inline]
     pub(super) fn wait_of_read(self, has_credit: bool) -> Option<Wait> {
         let read_bytes = self.bytes - self.write_bytes;
         let has_its_output = self.output_share.is_some_and(|share| read_bytes > share);
 
-        (self.is_at_limit || has_its_output || self.has_its_share(false) && !has_credit)
+        (self.is_at_limit || has_its_output || self.needs_credit_to_read() && !has_credit)
             .then_some(Wait::Pipeline)
     }
 }
@@ -284,7 +291,7 @@ impl Write {
     }
 }
 
-/// A ping behind a write that is in the queue. kazoo gives up on it even while earlier writes get
+/// A ping behind requests that depend on the queue. kazoo gives up on it even while earlier writes get
 /// responses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ping {

@@ -32,6 +32,7 @@ impl Sender {
         }
 
         let now = port.serving.clock.now();
+        self.responded_at = now.monotonic;
         let writes_before = self.order.writes();
         for _ in 0..replies {
             let request = self.order.complete_oldest();

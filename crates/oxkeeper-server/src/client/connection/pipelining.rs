@@ -90,7 +90,9 @@ impl Connection {
         let bytes = READ_BYTES + frame_bytes + weight;
 
         // The gate has decided without knowing the size.
-        let is_overdrawn = self.flow.spend_on_read(bytes);
+        let is_overdrawn = self.flow.has_credit()
+            && self.pipeline(port).needs_credit_to_read()
+            && self.flow.spend_on_read(bytes);
         if is_large || is_overdrawn {
             self.pass_gate(port, Demand::PipelinedRead { is_large }, pass)?;
         }

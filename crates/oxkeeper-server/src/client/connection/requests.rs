@@ -21,7 +21,7 @@ use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_replica::internal::request_weight;
 use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_replica::{Event, State, Submitted};
-use oxkeeper_types::{ErrorCode, Millis, OpCode, Xid, Zxid};
+use oxkeeper_types::{ErrorCode, OpCode, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
 const REQUEST_WORK: usize = 256;
@@ -271,9 +271,8 @@ impl Connection {
                 return Ok(());
             }
 
-            let responded_at = Millis(self.link.figures.last_response.load(Relaxed));
             self.flow
-                .note_idle_for(port.serving.clock.now().wall - responded_at);
+                .note_idle_for(pass.now - self.output.sender.responded_at);
         }
 
         // It cannot submit more in one turn. The input does not show the size of a read's response.

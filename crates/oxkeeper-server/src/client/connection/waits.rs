@@ -189,7 +189,7 @@ impl Connection {
     }
 
     #[inline]
-    fn pipeline(&self, port: &ClientPort) -> Pipeline {
+    pub(super) fn pipeline(&self, port: &ClientPort) -> Pipeline {
         let order = &self.output.sender.order;
         let outstanding = Outstanding {
             own: order.writes(),
@@ -389,7 +389,7 @@ impl Connection {
         let reason = match self.flow.reason() {
             Some(reason @ (Wait::Output | Wait::Pace)) => reason,
             Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
-                if self.input.is_readable || self.flow.is_in_queue() =>
+                if self.input.is_readable || self.flow.depends_on_queue() =>
             {
                 self.tend_stall(port, scratch, out);
                 return Ok(());
@@ -452,22 +452,24 @@ impl Connection {
         // kazoo gives up on a blocked send after its session timeout divided by the number of servers.
         // A connection's share of the queue can be too small to wake it.
         let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let is_stuck = now - blocked_since >= period;
-        let is_held_back = is_stuck || self.flow.is_in_queue();
+        let stuck_periods = ((now - blocked_since).0 / period.0.max(1)).max(0) as usize;
+        let is_stuck = stuck_periods > 0;
+        let is_held_back = is_stuck || self.flow.depends_on_queue();
         let is_due = is_held_back && now - self.input.owed_since >= period;
         if is_due {
             self.input.owed = SEND_WAKING_BYTES;
             self.input.owed_since = now;
         }
 
-        self.read_ahead_in_stall(port);
-        if !is_due || !self.flow.is_in_queue() {
+        self.read_ahead_in_stall(port, stuck_periods);
+        if !is_due || !self.flow.depends_on_queue() {
             return;
         }
 
+        // Checks are up to a period and a retry apart. A gap could miss every sync of a slow disk.
         let ping = Ping {
             is_primary: matches!(port.serving.role(), Mode::Leader | Mode::Standalone),
-            has_queue_moved: port.core.writes.has_moved_since(now - period),
+            has_queue_moved: port.core.writes.has_moved_since(now - period - STALL),
             has_just_advanced: !is_stuck && self.flow.is_backlogged(),
             has_backlog: self.flow.has_following(),
             room: port.core.writes.room(&port.core.memory),
@@ -482,18 +484,20 @@ impl Connection {
     /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
     /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
     /// the send moving.
-    fn read_ahead_in_stall(&mut self, port: &ClientPort) {
+    fn read_ahead_in_stall(&mut self, port: &ClientPort, stuck_periods: usize) {
         // All writers stall together, so they must leave room for other clients' reads.
         let memory = &port.core.memory;
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
         let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
         let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
-        let at_once = in_memory
-            .min(in_count.unwrap_or(usize::MAX))
-            .min(STALL_BYTES_MAX);
+        let in_count = in_count.unwrap_or(usize::MAX);
+        let at_once = in_memory.min(in_count).min(STALL_BYTES_MAX);
 
-        let wanted = at_once.max(self.input.ahead_bytes() + self.input.owed);
+        // Only a connection that stands still may exceed the count. One that advances would add to
+        // the excess for as long as its client sends.
+        let most = in_count.saturating_add(stuck_periods * SEND_WAKING_BYTES);
+        let wanted = (self.input.ahead_bytes() + self.input.owed).clamp(at_once, most);
         let is_full = self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
         self.input.is_backed_up = is_full && self.output.sender.socket.is_input_backed_up();
     }

@@ -11,7 +11,7 @@ use crate::shared::memory::Reservation;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::internal::Splices;
-use oxkeeper_types::ConnId;
+use oxkeeper_types::{ConnId, Millis};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 
@@ -43,6 +43,8 @@ pub struct Sender {
     /// A response came long after its request renewed the session, so the owning thread must renew
     /// it again.
     pub(crate) has_late_response: bool,
+    /// When the core last responded, on the monotonic clock.
+    pub(crate) responded_at: Millis,
 }
 
 impl Sender {
@@ -64,6 +66,7 @@ impl Sender {
             unmeasured: 0,
             failed: None,
             has_late_response: false,
+            responded_at: Millis(0),
         }
     }
 
