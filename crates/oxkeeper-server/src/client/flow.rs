@@ -259,6 +259,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_read_depends_on_the_queue_only_behind_a_write_that_came_through_it() {
+        let now = Millis(0);
+        let queue = Arc::new(WriteQueue::default());
+        let place = queue.join((0, ConnId(1)), Writes::default(), Debt::default());
+        let mut flow = Flow {
+            place: Some(place),
+            ..Flow::default()
+        };
+
+        let mut after_a_write = || {
+            flow.on_write(1000, now);
+            flow.end_wait();
+            flow.forfeit_credit(false);
+            flow.begin_wait(Wait::Pipeline, now);
+            flow.depends_on_queue()
+        };
+        assert!(after_a_write());
+        // This write has found room without a place.
+        assert!(!after_a_write());
+    }
+
+    #[test]
     fn a_writer_is_heavy_by_its_rate_and_not_by_the_size_of_its_writes() {
         let mut steady = Flow::default();
         let mut bulk = Flow::default();
