@@ -108,7 +108,7 @@ def test_the_reads_of_a_batch_do_not_use_up_its_share_of_a_slow_link(scope):
     sender.call(OWN_WRITE)
     batch = [wire.set_data("/value", bytes(100)), wire.get_data("/own")] * 100
 
-    # If the responses counted, it would need a dozen rounds of the crowd. Its own writes count too.
+    # If the responses were charged, it would need over eight rounds of the crowd. The 100 are its own writes.
     assert writes_passing_a_batch(leader, sender, crowd, batch) < 100 + 6 * len(crowd)
 
 

@@ -207,7 +207,7 @@ impl Pipeline {
     }
 
     /// Whether a read needs the credit of a place in the queue of writes. Below its share of the
-    /// memory it takes nothing from that queue, because its response crosses no link to the quorum.
+    /// memory it is not charged, because its response crosses no link to the quorum.
     #[inline]
     pub(super) fn needs_credit_to_read(self) -> bool {
         self.has_its_share(false)
