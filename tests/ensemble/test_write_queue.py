@@ -19,8 +19,8 @@ WRITE = wire.set_data("/value", bytes(100_000))
 OWN_WRITE = wire.set_data("/own", bytes(100_000))
 
 
-def start(scope, layout, memory_limit_mib=2048, **conditions):
-    cluster = Cluster(scope).configure(layout, *SETTINGS, memory_limit_mib=memory_limit_mib, **conditions)
+def start(scope, layout, *settings, memory_limit_mib=2048, **conditions):
+    cluster = Cluster(scope).configure(layout, *SETTINGS, *settings, memory_limit_mib=memory_limit_mib, **conditions)
     cluster.start()[-1].client().pipeline([wire.create("/value"), wire.create("/own")])
     return cluster
 
@@ -141,6 +141,29 @@ def test_a_slow_batch_is_read_and_its_ping_answered(scope, index):
 
     # The sockets and the first read-ahead hold fewer than 300 of them.
     assert done < 100
+
+
+@pytest.mark.needs("cc")
+def test_a_ping_in_the_socket_overtakes_a_batch_at_the_outstanding_limit(scope):
+    [server] = start(scope, "o", "globalOutstandingLimit=5", sync_delay=0).servers
+    sender = server.client(timeout_ms=12_000)
+    server.set_sync_delay(0.5)
+
+    # The server's first read takes at most 128 of them, and the socket holds the rest.
+    assert results_before_ping(sender, [wire.set_data("/own", bytes(1000))] * 160) < 100
+
+
+@pytest.mark.needs("strace")
+def test_a_batch_at_the_outstanding_limit_is_not_read_ahead(scope):
+    """ZooKeeper would not read these requests either, and each would renew a frozen client's session."""
+    [server] = start(scope, "o", "globalOutstandingLimit=5").servers
+    sender = server.client(timeout_ms=12_000)
+
+    server.stall_disk()
+    sender.socket.settimeout(3)
+    with pytest.raises(TimeoutError):
+        sender.send([wire.set_data("/own", bytes(5000))] * 20_000)
+    assert server.request("/metrics").by_label("oxkeeper_memory_ledger_bytes")["buffers"] < 1 << 20
 
 
 @pytest.mark.needs("network")

@@ -29,7 +29,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "kazoo, which reads nothing while it sends",
         edits: &[
             (
-                "server/src/client/connection/waits.rs",
+                "server/src/client/connection/stalls.rs",
                 "port.core.memory.read_ahead_max()",
                 "0",
             ),
@@ -56,6 +56,36 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "false",
             ),
         ],
+    },
+    Mutant {
+        name: "steady-writer-starves",
+        what: "the writes of idle connections overtake a waiting write without a bound",
+        like: "a fleet whose members write in turn",
+        edits: &[(
+            "server/src/shared/write_queue/fair.rs",
+            "self.overtaking += «earliest.bytes»;",
+            "0",
+        )],
+    },
+    Mutant {
+        name: "batch-has-one-share",
+        what: "each write of a batch waits for a round of the queue",
+        like: "",
+        edits: &[(
+            "server/src/shared/write_queue/fair.rs",
+            "is_batch: «following > 0» &&",
+            "false",
+        )],
+    },
+    Mutant {
+        name: "ping-behind-batch",
+        what: "a ping waits for a batch that advances outside the queue of writes",
+        like: "kazoo, which gives up on a ping although it gets other responses",
+        edits: &[(
+            "server/src/client/gate/stall.rs",
+            "if «self.has_recent_response» {",
+            "false",
+        )],
     },
     Mutant {
         name: "abandoned-writes-uncounted",

@@ -14,6 +14,7 @@ mod query;
 mod reads;
 mod requests;
 mod session;
+mod stalls;
 mod waits;
 mod write_error;
 

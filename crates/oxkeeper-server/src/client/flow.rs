@@ -97,13 +97,19 @@ impl Flow {
     pub(super) fn standing_in(&self, queue: &WriteQueue) -> Queue {
         match &self.place {
             Some(place) if place.is_granted() => Queue::Granted,
-            None if !queue.has_waiters() => Queue::Empty,
+            None if !queue.has_waiters() && self.extended.is_none() => Queue::Empty,
             _ => Queue::Occupied,
         }
     }
 
     pub(super) fn is_in_queue(&self) -> bool {
         self.place.is_some()
+    }
+
+    /// Whether its next request has passed the check of the lease, and waits for earlier writes.
+    #[inline]
+    pub(super) fn waits_for_commits(&self) -> bool {
+        self.is_in_queue() || self.reason() == Some(Wait::Pipeline)
     }
 
     /// Whether its next request is a write in the queue, or waits for the writes that came through it.

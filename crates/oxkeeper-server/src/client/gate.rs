@@ -1,5 +1,5 @@
 //! Decides whether a request proceeds, waits or is refused. It decides from plain values, which
-//! `connection::waits` collects.
+//! `connection::waits` collects. [`stall`] decides what happens to the input behind a waiting request.
 //!
 //! # Deadlines
 //!
@@ -10,6 +10,8 @@
 //!
 //! A write that finds the window or the disk's queue full has no deadline, because those limits
 //! bound memory.
+
+pub(super) mod stall;
 
 use crate::observability::metrics::wait::Wait;
 use crate::shared::write_queue::Room;
@@ -228,7 +230,7 @@ impl Pipeline {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Queue {
     Empty,
-    /// Writes are waiting, possibly this one too.
+    /// Writes are waiting, possibly this one too, or its batch has been granted room.
     Occupied,
     Granted,
 }
@@ -288,36 +290,6 @@ impl Write {
             WritePause::All => true,
         };
         is_paused && !self.is_overdue
-    }
-}
-
-/// A ping behind requests that depend on the queue. kazoo gives up on it even while earlier writes get
-/// responses.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Ping {
-    /// This server is the leader or standalone.
-    pub is_primary: bool,
-    pub has_queue_moved: bool,
-    /// Its previous write has just left the queue, and that response keeps other clients anyway.
-    pub has_just_advanced: bool,
-    /// Further writes follow the one in the queue.
-    pub has_backlog: bool,
-    pub room: Room,
-    pub blocked_for: Millis,
-    pub timeout: Millis,
-}
-
-impl Ping {
-    /// A response keeps the client on this server, which is wrong if another would serve it better.
-    /// A queue that stands still may be cut off, and a learner's own link may be the slow one.
-    pub(super) fn overtakes(self) -> bool {
-        // If only memory limits the window, the link is fast, and batches take turns at a slow
-        // disk's commits. Clients ping after a third of the timeout.
-        let awaits_turn = self.has_backlog
-            && self.room.to_commit > self.room.in_memory
-            && self.blocked_for < Millis(self.timeout.0 / 3);
-
-        self.has_queue_moved && (self.is_primary || self.has_just_advanced || awaits_turn)
     }
 }
 

@@ -12,11 +12,14 @@ use std::ops::RangeInclusive;
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
+const AHEAD_READ_BYTES: usize = 16 << 10;
+
 /// A request of up to this size never waits for room.
 const SMALL_REQUEST_BYTES: usize = 4 << 10;
 
 const PREFIX_BYTES: usize = 4;
 const XID_BYTES: usize = 4;
+const PING: &[u8] = b"\0\0\0\x08\xff\xff\xff\xfe\0\0\0\x0b";
 
 /// mimalloc keeps blocks between these sizes on pages of 4 MiB, with a dozen size classes. A freed
 /// block stays resident until its whole page is free, and no account sees it.
@@ -36,6 +39,10 @@ pub(super) struct Input {
     /// What is still to be read ahead so that the client's send moves, and when that was decided.
     pub owed: usize,
     pub owed_since: Millis,
+    /// How much `ahead` must hold to include a ping that ends the socket's input, or 0, and when that
+    /// was last looked for.
+    pub through_ping: usize,
+    pub peeked_at: Millis,
     /// How many of the newest bytes in `pending` and `ahead` have not been searched for pings.
     unsearched: usize,
     /// More may follow `pending` without an event.
@@ -147,6 +154,7 @@ impl Input {
             self.ahead = VecDeque::new();
             self.level = 0;
             self.owed = 0;
+            self.through_ping = 0;
         }
         Ok(length)
     }
@@ -186,7 +194,7 @@ impl Input {
         bytes_max: usize,
         turn_bytes: usize,
     ) -> ReadAhead {
-        let mut buffer = [0; 16 << 10];
+        let mut buffer = [0; AHEAD_READ_BYTES];
         let mut result = ReadAhead::default();
 
         while self.is_readable {
@@ -209,6 +217,15 @@ impl Input {
 
         self.owed = self.owed.saturating_sub(result.bytes);
         result
+    }
+
+    /// Sets `through_ping`, if `ahead_max` has room for all the input. A value that looks like a ping
+    /// counts too, which only reads it earlier.
+    pub(super) fn find_final_ping(&mut self, socket: &TcpStream, ahead_max: usize) {
+        let arrived = socket.arrived();
+        let needed = self.ahead.len() + arrived + AHEAD_READ_BYTES;
+        let is_found = needed <= ahead_max && socket.peek_arrived(arrived).ends_with(PING);
+        self.through_ping = if is_found { needed } else { 0 };
     }
 
     /// After the client has left: returns whether a closeSession is waiting, or `None` if some input
@@ -338,8 +355,6 @@ fn is_ping<'a>(request: impl Iterator<Item = &'a u8>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const PING: &[u8] = b"\0\0\0\x08\xff\xff\xff\xfe\0\0\0\x0b";
 
     #[test]
     fn a_large_request_takes_one_pooled_size_however_it_arrives() {

@@ -1,50 +1,32 @@
 //! Collects the values from which the [gate](crate::client::gate) decides, and carries out its waits:
-//! counts them, keeps the client able to send, and arranges the connection's next turn.
+//! counts them, and arranges the connection's next turn.
 
 use super::Connection;
 use crate::client::end::{End, Stop};
 use crate::client::gap::Gap;
 use crate::client::gate::{
-    Basics, Decision, Demand, Outstanding, Ping, Pipeline, Read, Write, patience, wait_max,
+    Basics, Decision, Demand, Outstanding, Pipeline, Read, Write, patience, wait_max,
 };
 use crate::client::port::ClientPort;
-use crate::client::protocol::{Request, class_of, write_status};
+use crate::client::protocol::{Request, class_of};
 use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
 use crate::client::scratch::Buffers;
 use crate::observability::metrics::bump;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::Class;
 use crate::shared::connection::restriction::Restriction;
-use crate::shared::memory::WINDOW_BYTES_MAX;
-use crate::util::clock::to_millis;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
-use oxkeeper_proto::client::XID_PING;
 use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_replica::internal::{LeaseEvent, Permit};
 use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_replica::{Event, Mode};
-use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Zxid};
+use oxkeeper_types::{Millis, OpCode, SessionId};
 
 /// No event announces free memory, the end of a pause, or that a client has stopped reading.
 const BUFFERS_RETRY: Millis = Millis(5);
 const PAUSE_RETRY: Millis = Millis(1);
-const OUTPUT_RETRY: Millis = Millis(50);
-
-/// Requests that take this long count as stalled. The Go and C clients wait about a second for the
-/// response to a closeSession.
-const STALL: Millis = Millis(250);
-
-/// ZooKeeper reads this many requests by default. Each renews its session when its turn comes, so
-/// more of them, or more bytes than one window, would keep the locks of a client that has frozen.
-const STALL_REQUESTS_MAX: usize = 1000;
-const STALL_BYTES_MAX: usize = WINDOW_BYTES_MAX;
-
-/// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
-const SEND_WAKING_BYTES: usize = 2 << 20;
-
-/// More than a connect string is likely to list.
-const SERVERS_MAX: i64 = 12;
+pub(super) const OUTPUT_RETRY: Millis = Millis(50);
 
 /// The queue wakes a write when it may proceed. Until then, its turns only renew the session and
 /// notice the throttle's deadlines.
@@ -376,155 +358,6 @@ impl Connection {
         // The requests after the next one may have to wait, and can do that in the socket.
         let bytes = self.input.missing_bytes() + share;
         Some(bytes.min(scratch.read.len()))
-    }
-
-    /// Reads ahead during a wait. Some clients read nothing while a send blocks, or fail when one
-    /// does.
-    pub(super) fn keep_client_sending(
-        &mut self,
-        port: &ClientPort,
-        scratch: &mut Buffers,
-        out: &mut Vec<u8>,
-    ) -> Result<(), End> {
-        let reason = match self.flow.reason() {
-            Some(reason @ (Wait::Output | Wait::Pace)) => reason,
-            Some(Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Window)
-                if self.input.is_readable || self.flow.depends_on_queue() =>
-            {
-                self.tend_stall(port, scratch, out);
-                return Ok(());
-            }
-            _ => return Ok(()),
-        };
-
-        let now = port.serving.clock.monotonic();
-        let is_full = self.read_ahead(port, port.core.memory.read_ahead_max());
-        self.flow.blockage.is_input_full = is_full;
-
-        if reason == Wait::Output {
-            if is_full {
-                self.flow
-                    .retry_within(scratch, self.link.conn, OUTPUT_RETRY, now);
-            }
-            return Ok(());
-        }
-
-        // After a refused write, the pause is too short to matter to the client.
-        if !self.flow.pacing.is_limited() {
-            return Ok(());
-        }
-        if self.input.has_ended {
-            self.output.drops_backlog = true;
-            return Err(End::Because(
-                "the client has left while its requests waited for `limit`".into(),
-            ));
-        }
-
-        self.flow
-            .pacing
-            .on_read_ahead(is_full, &self.output.sender.socket, now);
-        self.respond_to_pings(out);
-        Ok(())
-    }
-
-    /// Lets them overtake the requests that wait. Those have passed the check of the lease.
-    fn respond_to_pings(&mut self, out: &mut Vec<u8>) {
-        for _ in 0..self.input.take_pings() {
-            write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
-        }
-    }
-
-    /// Keeps the client of a stalled request from giving up where ZooKeeper would have served it.
-    fn tend_stall(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) {
-        let Some(blocked_since) = self.flow.blocked_since.map(to_millis) else {
-            return;
-        };
-        let now = to_millis(port.serving.clock.micros());
-        let oldest = self.output.sender.order.oldest_since();
-        let unanswered = now - oldest.map_or(blocked_since, |since| since.min(blocked_since));
-
-        // A full socket raises no event.
-        self.flow.retry_within(scratch, self.link.conn, STALL, now);
-        if unanswered < STALL {
-            return;
-        }
-
-        // kazoo gives up on a blocked send after its session timeout divided by the number of servers.
-        // A connection's share of the queue can be too small to wake it.
-        let period = Millis(self.link.timeout().0 / SERVERS_MAX);
-        let stuck_periods = ((now - blocked_since).0 / period.0.max(1)).max(0) as usize;
-        let is_stuck = stuck_periods > 0;
-        let is_held_back = is_stuck || self.flow.depends_on_queue();
-        let is_due = is_held_back && now - self.input.owed_since >= period;
-        if is_due {
-            self.input.owed = SEND_WAKING_BYTES;
-            self.input.owed_since = now;
-        }
-
-        self.read_ahead_in_stall(port, stuck_periods);
-        if !is_due || !self.flow.depends_on_queue() {
-            return;
-        }
-
-        // Checks are up to a period and a retry apart. A gap could miss every sync of a slow disk.
-        let ping = Ping {
-            is_primary: matches!(port.serving.role(), Mode::Leader | Mode::Standalone),
-            has_queue_moved: port.core.writes.has_moved_since(now - period - STALL),
-            has_just_advanced: !is_stuck && self.flow.is_backlogged(),
-            has_backlog: self.flow.has_following(),
-            room: port.core.writes.room(&port.core.memory),
-            blocked_for: now - blocked_since,
-            timeout: self.link.timeout(),
-        };
-        if ping.overtakes() {
-            self.respond_to_pings(out);
-        }
-    }
-
-    /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
-    /// its own socket, such as its closeSession, so a part of the room is used at once. The rest keeps
-    /// the send moving.
-    fn read_ahead_in_stall(&mut self, port: &ClientPort, stuck_periods: usize) {
-        // All writers stall together, so they must leave room for other clients' reads.
-        let memory = &port.core.memory;
-        let reserved = memory.buffers_half() as usize / 4;
-        let room = memory.read_ahead_max().saturating_sub(reserved);
-        let in_memory = self.input.keep_level(room.saturating_sub(reserved / 2));
-        let in_count = self.input.ahead_within(STALL_REQUESTS_MAX);
-        let in_count = in_count.unwrap_or(usize::MAX);
-        let at_once = in_memory.min(in_count).min(STALL_BYTES_MAX);
-
-        // Only a connection that stands still may exceed the count. One that advances would add to
-        // the excess for as long as its client sends.
-        let most = in_count.saturating_add(stuck_periods * SEND_WAKING_BYTES);
-        let wanted = (self.input.ahead_bytes() + self.input.owed).clamp(at_once, most);
-        let is_full = self.read_ahead(port, wanted.min(room.max(self.input.ahead_capacity())));
-        self.input.is_backed_up = is_full && self.output.sender.socket.is_input_backed_up();
-    }
-
-    /// Estimates how many requests follow the next one, as if all were alike. It includes the socket,
-    /// because short reads must not reduce a pipeline's share.
-    pub(super) fn requests_after(&mut self, request: &Request, pass: Pass) -> usize {
-        let input_bytes = pass.input_bytes + self.input.unread(&self.output.sender.socket);
-        let seen = (input_bytes / request.frame_bytes).saturating_sub(1);
-
-        // Nor must a lack of memory, so a full socket counts like a complete read-ahead.
-        if std::mem::take(&mut self.input.is_backed_up) && seen > 0 {
-            return seen.max(STALL_REQUESTS_MAX.min(STALL_BYTES_MAX / request.frame_bytes));
-        }
-        seen
-    }
-
-    /// Returns whether it stopped at `bytes_max`.
-    fn read_ahead(&mut self, port: &ClientPort, bytes_max: usize) -> bool {
-        let socket = &self.output.sender.socket;
-        let ahead = self.input.read_ahead(socket, bytes_max, port.turn_work_max);
-
-        self.turn.is_interrupted |= ahead.has_more;
-        if ahead.bytes > 0 {
-            self.activity.on_read();
-        }
-        ahead.is_full
     }
 
     /// Fails if an administrator has blocked the client. `session` is its own, or the one that it

@@ -27,7 +27,7 @@ pub(super) struct Key {
     pub bytes: usize,
     /// The logarithm of its connection's backlog. A few huge ones would dominate a plain mean.
     depth: usize,
-    is_batch: bool,
+    pub is_batch: bool,
 }
 
 /// What a connection owes for its last write.

@@ -72,6 +72,13 @@ struct State {
 }
 
 impl State {
+    fn extend(&mut self, key: Key, bytes: usize) {
+        if bytes > 0 {
+            *self.extensions.entry(key).or_default() += bytes;
+            self.granted += bytes;
+        }
+    }
+
     fn extension_of(&self, key: Key) -> usize {
         self.extensions.get(&key).copied().unwrap_or(0)
     }
@@ -165,21 +172,29 @@ impl WriteQueue {
         let mut left = room.to_commit.min(room.in_memory).min(on_disk);
 
         let mut granted = Vec::new();
+        let mut batches = Vec::new();
+        let granted_before = state.granted;
         while left > 0
             && let Some((key, extension, owner)) = state.queue.pop(left)
         {
-            if extension > 0 {
-                state.extensions.insert(key, extension);
-            }
-
-            let weight = key.bytes + extension;
-            left = left.saturating_sub(weight);
-            state.granted += weight;
+            state.granted += key.bytes;
+            state.extend(key, extension);
             state.granted_at = Some(now);
-            self.admitted.fetch_add(weight, SeqCst);
+            left = left.saturating_sub(key.bytes + extension);
+
             granted.push(owner);
+            batches.extend(key.is_batch.then_some(key));
         }
 
+        // A slow disk frees more room at once than the queue needs. The writers that it has just served
+        // would take the rest before a batch had its turns, so they get one share of it, as each batch does.
+        let share = left / (batches.len() + 1);
+        for key in batches {
+            state.extend(key, share);
+        }
+
+        self.admitted
+            .fetch_add(state.granted - granted_before, SeqCst);
         self.waiters.store(state.queue.len(), SeqCst);
         granted
     }
@@ -275,6 +290,32 @@ mod tests {
         assert_eq!(queue.room(&memory).to_commit, 0);
 
         drop((first, batch, later));
+        assert_eq!(queue.room(&memory).to_commit, FLOOR_BYTES);
+    }
+
+    #[test]
+    fn batches_share_the_room_that_the_whole_queue_leaves() {
+        let queue = Arc::new(WriteQueue::default());
+        let memory = MemoryState::default();
+        let join = |n, following| {
+            let writes = Writes {
+                first: 1000,
+                following,
+                spare_max: 0,
+            };
+            queue.join((0, ConnId(n)), writes, Debt::default())
+        };
+
+        let single = Vec::from_iter((1..=8).map(|n| join(n, 0)));
+        let batches = [9, 10].map(|n| join(n, 10 << 20));
+        queue.grant(&memory, &Backlog::default(), Millis(0));
+
+        let share = (FLOOR_BYTES - 10_000) / 3;
+        assert!(single.iter().all(|place| place.extension() == 0));
+        assert!(batches.iter().all(|place| place.extension() == share));
+        assert_eq!(queue.room(&memory).to_commit, share);
+
+        drop((single, batches));
         assert_eq!(queue.room(&memory).to_commit, FLOOR_BYTES);
     }
 
