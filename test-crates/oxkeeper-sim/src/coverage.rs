@@ -331,6 +331,16 @@ pub const FLOORS: &[Floor] = &[
         "quiet clients had to write while many others each kept a write in flight",
     ),
     floor(
+        "batches beside a fleet",
+        1,
+        "steady writers and batches had to get their turns in a full queue",
+    ),
+    floor(
+        "pings ahead of a batch",
+        1,
+        "pings had to overtake a pipeline on slow links",
+    ),
+    floor(
         "writes during a slow snapshot",
         1,
         "writers had to keep their rate during a snapshot on a slow link",

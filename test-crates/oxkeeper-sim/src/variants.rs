@@ -66,4 +66,8 @@ pub enum Overload {
     LargeWrites,
     /// The servers have a memory limit throughout, and large writes are in flight during the faults.
     LimitedMemory,
+    /// A client writes, singly and in a batch, alongside a fleet that keeps the queue full.
+    FairShare,
+    /// A client pings behind a pipeline that takes many seconds.
+    PingBehindBatch,
 }

@@ -141,7 +141,7 @@ impl World {
         self.client_connection(key)?.last_xid_answered
     }
 
-    fn client_connection(&self, key: ConnKey) -> Option<&Connection> {
+    pub(crate) fn client_connection(&self, key: ConnKey) -> Option<&Connection> {
         match self.wires.get(&self.net.conn(key)?.names[1])? {
             Wire::Client(wire) => Some(&wire.connection),
             Wire::Leader { .. } => None,
@@ -205,7 +205,10 @@ impl World {
                     .iter()
                     .for_each(|response| check.on_handshake_sent(connection, response));
             } else if let Ok(header) = ReplyHeader::read(reader) {
-                if let Some((_, arrived)) = reads
+                if connection.is_overtaking_ping(header) {
+                    let position = reads.iter().position(|(xid, _)| *xid == header.xid.0);
+                    reads.remove(position.expect("a response has a request"));
+                } else if let Some((_, arrived)) = reads
                     .front()
                     .copied()
                     .filter(|(xid, _)| *xid == header.xid.0)

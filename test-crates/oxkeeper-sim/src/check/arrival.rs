@@ -7,6 +7,9 @@
 //! only if the checker's own count of the unsynced bytes reaches that backlog, and if its data is
 //! no older than `syncLimit` and two ticks, by when the learner has sent its clients away. A pause
 //! for a snapshot excuses nothing, because reads still drain the socket then.
+//!
+//! A ping counts as a read, unless it overtakes waiting requests and carries the zxid 0. That response
+//! shows no state, and must not, because its client would skip the events up to a later zxid.
 
 use super::Checks;
 use crate::host::Host;

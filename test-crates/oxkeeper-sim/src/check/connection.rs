@@ -15,7 +15,7 @@ use super::Checks;
 use super::holes::{Fate, Fates};
 use crate::fault::volumes::may_refuse;
 use crate::swarm::RunOptions;
-use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT, XID_SET_WATCHES};
+use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT, XID_PING, XID_SET_WATCHES};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
@@ -33,6 +33,7 @@ pub(crate) struct Connection {
     pub served_request_at: u64,
     /// The xid of the last response, or 0 for that of the handshake.
     pub last_xid_answered: Option<i32>,
+    pub has_ping_response: bool,
     /// A read has had its response.
     has_read: bool,
     /// A `setWatches` has had its response.
@@ -73,6 +74,11 @@ impl Connection {
     pub(crate) fn has_restored_in_part(&self) -> bool {
         let is_set_watches = |request: &Request| request.xid == XID_SET_WATCHES.0;
         self.has_restored_any && self.reserved.iter().any(is_set_watches)
+    }
+
+    /// Whether this is the response to a ping, without a zxid, while other requests have none.
+    pub(crate) fn is_overtaking_ping(&self, header: ReplyHeader) -> bool {
+        header.xid == XID_PING && header.zxid == Zxid::ZERO && !self.pending.is_empty()
     }
 
     fn begin_wait(&mut self, now: u64, round: usize) {
@@ -293,6 +299,7 @@ impl Checks {
 
         self.check_has_leader(connection, &request);
         connection.served_request_at = connection.served_request_at.max(request.arrived_at);
+        connection.has_ping_response |= header.xid == XID_PING;
         if header.xid == XID_SET_WATCHES
             && std::mem::replace(&mut connection.has_restored_any, true)
         {

@@ -5,6 +5,7 @@
 mod crowds;
 mod leases;
 mod overload;
+mod pipelines;
 
 use super::kinds::Target;
 use super::limited::has_memory_limit;
@@ -112,6 +113,10 @@ enum Drill {
     /// SpareMember and Heap: many members lag at once.
     LaggingMembers,
     LargeWrites,
+    /// FairShare: one client writes alongside a fleet that keeps the queue full.
+    FairShare,
+    /// PingBehindBatch: a client pings behind a pipeline that takes many seconds.
+    PingBehindBatch,
 }
 
 fn sync_us(options: &RunOptions) -> u64 {
@@ -187,9 +192,11 @@ impl Drill {
             Drill::BlockedSender => overload::fits_blocked_sender(options),
             Drill::BulkWriter => is_stable && overload::fits_bulk_writer(options),
             Drill::SlowQuorum => is_stable && overload::fits_slow_quorum(options),
-            Drill::AbandonedWrites | Drill::Crowd | Drill::LargeWrites => {
-                is_stable && overload::fits_crowds(options)
-            }
+            Drill::AbandonedWrites
+            | Drill::Crowd
+            | Drill::LargeWrites
+            | Drill::FairShare
+            | Drill::PingBehindBatch => is_stable && overload::fits_crowds(options),
             // An observer would depend on the follower that the drill slows.
             Drill::SlowSnapshot | Drill::LaggingMembers => {
                 is_stable && overload::fits_crowds(options) && !options.observer_masters
@@ -253,6 +260,8 @@ impl Drill {
                     Drill::Crowd,
                     Drill::SlowSnapshot,
                     Drill::LaggingMembers,
+                    Drill::FairShare,
+                    Drill::PingBehindBatch,
                 ]));
             } else if r.chance(LARGE_WRITES_PERCENT) {
                 drills.push(Drill::LargeWrites);
@@ -265,6 +274,8 @@ impl Drill {
             Some(Overload::SlowQuorum) => drills = vec![Drill::SlowQuorum],
             Some(Overload::AbandonedWrites) => drills = vec![Drill::AbandonedWrites],
             Some(Overload::Crowd) => drills = vec![Drill::Crowd],
+            Some(Overload::FairShare) => drills = vec![Drill::FairShare],
+            Some(Overload::PingBehindBatch) => drills = vec![Drill::PingBehindBatch],
             Some(Overload::SlowSnapshot) => drills = vec![Drill::SlowSnapshot],
             Some(Overload::LargeWrites) => drills = vec![Drill::LargeWrites],
             Some(Overload::LaggingMembers) => drills = vec![Drill::LaggingMembers],
@@ -326,6 +337,8 @@ impl World {
                 Drill::SlowQuorum => self.drill_slow_quorum(),
                 Drill::AbandonedWrites => self.drill_abandoned_writes(r),
                 Drill::Crowd => self.drill_crowd(r),
+                Drill::FairShare => self.drill_fair_share(r),
+                Drill::PingBehindBatch => self.drill_ping_behind_batch(r),
                 Drill::SlowSnapshot => self.drill_slow_snapshot(r),
                 Drill::LargeWrites => self.drill_large_writes(),
                 Drill::LaggingMembers => self.drill_lagging_members(),

@@ -7,6 +7,7 @@ use super::crowd::{CROWD_GENERATION, append_handshake, append_request};
 use crate::network::{ConnKey, Message};
 use crate::world::World;
 use oxkeeper_client::core::call::{self, Request};
+use oxkeeper_proto::client::XID_PING;
 use oxkeeper_types::OpCode;
 
 /// The longest session that a simulated server grants with any tick.
@@ -45,6 +46,16 @@ impl World {
         self.send_as(writer, &request);
     }
 
+    pub(crate) fn ping_as(&mut self, writer: &Writer) {
+        let request = call::raw(OpCode::Ping, "", Vec::new()).request;
+        self.send_with_xid(writer, XID_PING.0, &request);
+    }
+
+    pub(crate) fn has_ping_response(&self, writer: &Writer) -> bool {
+        let connection = self.client_connection(writer.key);
+        connection.is_some_and(|connection| connection.has_ping_response)
+    }
+
     /// Closes the socket, and leaves the session to expire.
     pub(crate) fn give_up_as(&mut self, writer: &Writer) {
         self.net.close(self.now, writer.key, 0);
@@ -57,8 +68,12 @@ impl World {
 
     fn send_as(&mut self, writer: &mut Writer, request: &Request) {
         writer.sent += 1;
+        self.send_with_xid(writer, writer.sent, request);
+    }
+
+    fn send_with_xid(&mut self, writer: &Writer, xid: i32, request: &Request) {
         let mut bytes = Vec::new();
-        append_request(&mut bytes, writer.sent, request);
+        append_request(&mut bytes, xid, request);
         self.net
             .send(self.now, writer.key, 0, Message::Bytes(bytes));
     }

@@ -265,7 +265,7 @@ impl World {
         }
     }
 
-    fn open_established_writers(&mut self, server: usize, count: u64) -> Vec<Writer> {
+    pub(super) fn open_established_writers(&mut self, server: usize, count: u64) -> Vec<Writer> {
         let writers = self.open_writers(server, count);
         self.wait_until(|world| writers.iter().all(|writer| world.is_writer_idle(writer)));
         writers
