@@ -18,9 +18,9 @@ WRITES = [wire.set_data("/value", bytes(100_000))] * 40
 CLOSE = (wire.CLOSE_SESSION, b"")
 
 
-def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=2048, uploads=0):
+def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=2048, uploads=0, settings=()):
     """Returns the server and its stall, once all requests have arrived and the owners of the locks are gone."""
-    [server] = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=memory_limit_mib).start()
+    [server] = Cluster(scope).configure("o", *SETTINGS, *settings, memory_limit_mib=memory_limit_mib).start()
     owners = [server.client(timeout_ms=timeout_ms) for _ in range(clients)]
     owners[0].create("/value")
     for n, owner in enumerate(owners):
@@ -64,6 +64,15 @@ def test_a_close_behind_more_than_the_sockets_hold_is_read_at_once(scope):
     stall.stop()
 
     equal(writes_at_release(server), 4 * len(WRITES))
+
+
+def test_a_close_is_read_beyond_the_connections_own_limit_if_the_servers_is_higher(scope):
+    """A connection has at most 1,024 requests in flight, whereas ZooKeeper would read on."""
+    writes = [wire.set_data("/value", b"x")] * 1100 + WRITES * 2
+    server, stall = leave_in_a_stall(scope, [*writes, CLOSE], timeout_ms=600_000, settings=["globalOutstandingLimit=5000"])
+    stall.stop()
+
+    equal(writes_at_release(server), len(writes))
 
 
 @pytest.mark.parametrize(("value_bytes", "growth_mib"), [(1000, 20), (500_000, 110)])

@@ -145,12 +145,12 @@ def test_a_slow_batch_is_read_and_its_ping_answered(scope, index):
 
 @pytest.mark.needs("cc")
 def test_a_ping_in_the_socket_overtakes_a_batch_at_the_outstanding_limit(scope):
-    [server] = start(scope, "o", "globalOutstandingLimit=5", sync_delay=0).servers
+    [server] = start(scope, "o", "globalOutstandingLimit=2", sync_delay=0).servers
     sender = server.client(timeout_ms=12_000)
     server.set_sync_delay(0.5)
 
-    # The server's first read takes at most 128 of them, and the socket holds the rest.
-    assert results_before_ping(sender, [wire.set_data("/own", bytes(1000))] * 160) < 100
+    # The server has read the writes before the ping arrives, and would read again only after the last.
+    assert results_before_ping(sender, [wire.set_data("/own", bytes(10))] * 200, pause=1) < 100
 
 
 @pytest.mark.needs("strace")

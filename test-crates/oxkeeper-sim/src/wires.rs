@@ -9,7 +9,7 @@ use crate::network::{ConnKey, Kind, Side};
 use crate::world::World;
 use bytes::BytesMut;
 use oxkeeper_proto::client::keeper::Extension;
-use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_SET_WATCHES};
+use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_PING, XID_SET_WATCHES};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::internal::Permit;
 use oxkeeper_proto::jute::Reader;
@@ -106,6 +106,7 @@ impl World {
                     inbound,
                     greeted: [greeted, _],
                     reads,
+                    pings,
                     connection,
                     ..
                 } = &mut **wire;
@@ -123,7 +124,9 @@ impl World {
                     };
 
                     check.on_request_arrived(connection, xid, OpCode::from_number(op));
-                    if matches!(route(op), Route::Read(_)) {
+                    if xid == XID_PING.0 {
+                        pings.push_back(arrived);
+                    } else if matches!(route(op), Route::Read(_)) {
                         reads.push_back((xid, arrived));
                     }
                 });
@@ -190,6 +193,7 @@ impl World {
             outbound,
             greeted: [_, greeted],
             reads,
+            pings,
             connection,
             ..
         } = &mut **wire;
@@ -205,16 +209,18 @@ impl World {
                     .iter()
                     .for_each(|response| check.on_handshake_sent(connection, response));
             } else if let Ok(header) = ReplyHeader::read(reader) {
-                if connection.is_overtaking_ping(header) {
-                    let position = reads.iter().position(|(xid, _)| *xid == header.xid.0);
-                    reads.remove(position.expect("a response has a request"));
-                } else if let Some((_, arrived)) = reads
-                    .front()
-                    .copied()
-                    .filter(|(xid, _)| *xid == header.xid.0)
-                {
-                    reads.pop_front();
+                let arrived = if connection.is_overtaking_ping(header) {
+                    // Any of them may be meant. The others keep the earliest arrivals.
+                    pings.pop_back();
+                    None
+                } else if header.xid == XID_PING {
+                    pings.pop_front()
+                } else {
+                    let read = reads.pop_front_if(|(xid, _)| *xid == header.xid.0);
+                    read.map(|(_, arrived)| arrived)
+                };
 
+                if let Some(arrived) = arrived {
                     // That response repeats the client's zxid, so only the server shows its state.
                     let state = applied.filter(|_| header.xid == XID_SET_WATCHES);
                     check.on_read_response(h, host, arrived, state.unwrap_or(header.zxid));

@@ -150,13 +150,17 @@ impl Input {
 
     fn read_buffered(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.ahead.read(buffer)?;
+        self.release_empty_ahead();
+        Ok(length)
+    }
+
+    fn release_empty_ahead(&mut self) {
         if self.ahead.is_empty() {
             self.ahead = VecDeque::new();
             self.level = 0;
             self.owed = 0;
             self.through_ping = 0;
         }
-        Ok(length)
     }
 
     /// The input that it can hold ahead without more memory.
@@ -315,6 +319,7 @@ impl Input {
 
         self.ahead.extend(rest);
         self.unsearched = rest.len();
+        self.release_empty_ahead();
         pings
     }
 }
@@ -427,6 +432,16 @@ mod tests {
                 assert_eq!(it.holds_close(peeked), expected, "{requests:?} at {split}");
             }
         }
+    }
+
+    #[test]
+    fn the_last_input_ahead_frees_its_buffer_also_as_a_ping() {
+        let mut it = Input::default();
+        it.keep(PING);
+        it.push(PING);
+
+        assert_eq!(it.take_pings(), 1);
+        assert_eq!(it.ahead_capacity(), 0);
     }
 
     #[test]

@@ -76,9 +76,17 @@ impl Connection {
         self.has_restored_any && self.reserved.iter().any(is_set_watches)
     }
 
-    /// Whether this is the response to a ping, without a zxid, while other requests have none.
+    /// Whether this is the response to a ping, without a zxid, while an earlier request has none.
     pub(crate) fn is_overtaking_ping(&self, header: ReplyHeader) -> bool {
-        header.xid == XID_PING && header.zxid == Zxid::ZERO && !self.pending.is_empty()
+        let follows_pending = |ping: &Request| {
+            ping.xid == XID_PING.0
+                && self
+                    .oldest()
+                    .is_some_and(|it| it.arrived_at <= ping.arrived_at)
+        };
+        header.xid == XID_PING
+            && header.zxid == Zxid::ZERO
+            && self.reserved.iter().any(follows_pending)
     }
 
     fn begin_wait(&mut self, now: u64, round: usize) {

@@ -26,6 +26,8 @@ pub(crate) struct ClientWire {
     pub(super) greeted: [bool; 2],
     /// Pending reads, by xid.
     pub(super) reads: VecDeque<(i32, Arrival)>,
+    /// Pending pings, which may overtake the reads.
+    pub(super) pings: VecDeque<Arrival>,
     pub(super) connection: Connection,
 }
 

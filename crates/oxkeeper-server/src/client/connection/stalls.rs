@@ -114,7 +114,13 @@ impl Connection {
         }
     }
 
-    fn read_ahead_in_stall(&mut self, port: &ClientPort, blocked_for: Millis, do_pings_overtake: bool, now: Millis) {
+    fn read_ahead_in_stall(
+        &mut self,
+        port: &ClientPort,
+        blocked_for: Millis,
+        do_pings_overtake: bool,
+        now: Millis,
+    ) {
         let period = stall_period(self.link.timeout());
         let stuck_periods = (blocked_for.0 / period.0).max(0) as usize;
 
@@ -141,7 +147,7 @@ impl Connection {
 
         let is_at_limit = self.flow.reason() == Some(Wait::Pipeline)
             && !self.flow.depends_on_queue()
-            && self.pipeline(port).is_at_limit;
+            && self.outstanding_facts(port).holds_back();
         let read_ahead = ReadAhead {
             level,
             room,

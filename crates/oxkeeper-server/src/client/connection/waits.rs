@@ -171,16 +171,20 @@ impl Connection {
     }
 
     #[inline]
-    pub(super) fn pipeline(&self, port: &ClientPort) -> Pipeline {
-        let order = &self.output.sender.order;
-        let outstanding = Outstanding {
-            own: order.writes(),
+    pub(super) fn outstanding_facts(&self, port: &ClientPort) -> Outstanding {
+        Outstanding {
+            own: self.output.sender.order.writes(),
             all: port.outstanding.load(Relaxed),
             limit: port.options.outstanding_max,
             must_fill_batches: port.has_flush_delay.load(Relaxed),
-        };
-        let is_saturated =
-            outstanding.holds_back() || port.core.logs_failures_on_full_disk.load(Relaxed);
+        }
+    }
+
+    #[inline]
+    pub(super) fn pipeline(&self, port: &ClientPort) -> Pipeline {
+        let order = &self.output.sender.order;
+        let is_saturated = self.outstanding_facts(port).holds_back()
+            || port.core.logs_failures_on_full_disk.load(Relaxed);
 
         Pipeline {
             is_at_limit: !order.may_take(Class::Core, is_saturated),

@@ -37,7 +37,7 @@ pub(in crate::client) struct ReadAhead {
     pub to_wake_sender: usize,
     /// Up to a ping with which the client has ended its batch. 0 if there is none in the socket.
     pub through_ping: usize,
-    /// Only `globalOutstandingLimit` holds the connection back, so ZooKeeper would read no further.
+    /// `globalOutstandingLimit` holds the connection back, and the queue of writes does not, so ZooKeeper would read no further.
     pub is_at_limit: bool,
     /// How many [periods](stall_period) have passed since a request last proceeded.
     pub stuck_periods: usize,
@@ -47,7 +47,11 @@ impl ReadAhead {
     /// Quick reads make the kernel enlarge the socket's buffer to megabytes, which ZooKeeper's rarely do.
     /// A ping must not wait for all of that.
     pub(in crate::client) fn bytes(self) -> usize {
-        let for_sender = if self.is_at_limit { 0 } else { self.for_sender() };
+        let for_sender = if self.is_at_limit {
+            0
+        } else {
+            self.for_sender()
+        };
         for_sender.max(self.through_ping).min(self.room)
     }
 

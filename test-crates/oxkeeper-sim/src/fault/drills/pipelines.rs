@@ -45,7 +45,7 @@ impl World {
         let Some(leader) = self.prepare_bulk_load() else {
             return;
         };
-        let count = *r.pick(&[1, 3]) * ROUND_WRITES;
+        let count = *r.pick(&[1, 6]) * ROUND_WRITES;
         let mut writers = self.open_established_writers(leader, count as u64 + 1);
         let Some(mut writer) = writers.pop() else {
             return;
