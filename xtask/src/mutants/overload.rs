@@ -63,7 +63,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "a fleet whose members write in turn",
         edits: &[(
             "server/src/shared/write_queue/fair.rs",
-            "self.overtaking += «earliest.bytes»;",
+            "self.overtaking += «next.bytes»;",
             "0",
         )],
     },
@@ -74,6 +74,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edits: &[(
             "server/src/shared/write_queue/fair.rs",
             "is_batch: «following > 0» &&",
+            "false",
+        )],
+    },
+    Mutant {
+        name: "fleet-starves-batch",
+        what: "a batch loses its shares to the writes of idle connections",
+        like: "",
+        edits: &[(
+            "server/src/shared/write_queue/fair.rs",
+            "self.before_batch == 0",
             "false",
         )],
     },

@@ -13,7 +13,7 @@
 //! - A *batch* is a backlog that is several times the usual one in the queue. It is due that many
 //!   shares, or each of its writes would need a round. All batches together get at most half.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A new or idle connection starts this part of an average write before the present. Without any
 /// credit it would wait for a crowd that moves in step, and with more the others would wait longer.
@@ -53,7 +53,10 @@ pub(super) struct FairQueue<T> {
     /// The sum of the sizes in `waiting`.
     bytes: usize,
     depths: usize,
-    batches: usize,
+    batches: BTreeSet<Key>,
+    /// The bytes of other writes that may still precede the next batch. Its start alone would not bring
+    /// its turn, because the writes of idle connections advance no time.
+    before_batch: usize,
     /// The bytes that have overtaken the oldest write, less those that have proceeded for their age.
     overtaking: usize,
     now: u64,
@@ -67,7 +70,8 @@ impl<T> Default for FairQueue<T> {
             by_arrival: BTreeMap::new(),
             bytes: 0,
             depths: 0,
-            batches: 0,
+            batches: BTreeSet::new(),
+            before_batch: 0,
             overtaking: 0,
             now: 0,
             arrivals: 0,
@@ -101,6 +105,11 @@ impl<T> FairQueue<T> {
         }
     }
 
+    /// How many of the waiting writes belong to no batch.
+    fn others(&self) -> usize {
+        self.len() - self.batches.len()
+    }
+
     fn shares_of(&self, key: Key) -> usize {
         if !key.is_batch {
             return 1;
@@ -108,7 +117,7 @@ impl<T> FairQueue<T> {
 
         let usual_depth = self.depths / self.len().max(1);
         let by_backlog = 1 << key.depth.saturating_sub(usual_depth);
-        let of_half = (self.len() - self.batches) / (self.batches + 1);
+        let of_half = self.others() / (self.batches.len() + 1);
         of_half.clamp(1, by_backlog)
     }
 
@@ -153,13 +162,26 @@ impl<T> FairQueue<T> {
     fn insert(&mut self, key: Key, owner: T) {
         self.bytes += key.bytes;
         self.depths += key.depth;
-        self.batches += usize::from(key.is_batch);
+        self.batches.extend(key.is_batch.then_some(key));
         self.waiting.insert(key, owner);
         self.by_arrival.insert(key.number, key);
     }
 
     /// Takes the next write. Also returns how much of `room` it gets for the writes behind it.
     pub(super) fn pop(&mut self, room: usize) -> Option<(Key, usize, T)> {
+        let (key, extension, owner) = self.take_next(room)?;
+
+        let bytes = key.bytes + extension;
+        self.before_batch = if key.is_batch {
+            // Twice what the others are due, so that a batch is not hurried while time advances.
+            2 * (bytes * self.others() / self.shares_of(key)).min(self.bytes)
+        } else {
+            self.before_batch.saturating_sub(bytes)
+        };
+        Some((key, extension, owner))
+    }
+
+    fn take_next(&mut self, room: usize) -> Option<(Key, usize, T)> {
         let (_, &oldest) = self.by_arrival.first_key_value()?;
         let (&earliest, _) = self.waiting.first_key_value()?;
 
@@ -170,14 +192,16 @@ impl<T> FairQueue<T> {
         }
 
         self.now = self.now.max(earliest.start);
-        if earliest != oldest {
-            self.overtaking += earliest.bytes;
+        let due_batch = self.batches.first().filter(|_| self.before_batch == 0);
+        let next = due_batch.copied().unwrap_or(earliest);
+        if next != oldest {
+            self.overtaking += next.bytes;
         }
 
-        let owner = self.remove(earliest)?;
-        let extension = self.due_extension(earliest, room.saturating_sub(earliest.bytes));
+        let owner = self.remove(next)?;
+        let extension = self.due_extension(next, room.saturating_sub(next.bytes));
         self.overtaking += extension;
-        Some((earliest, extension, owner))
+        Some((next, extension, owner))
     }
 
     /// A slow disk frees room rarely, and a batch could not join again before the others have taken it.
@@ -193,7 +217,7 @@ impl<T> FairQueue<T> {
         self.by_arrival.remove(&key.number);
         self.bytes -= key.bytes;
         self.depths -= key.depth;
-        self.batches -= usize::from(key.is_batch);
+        self.batches.remove(&key);
 
         if self.waiting.is_empty() {
             self.overtaking = 0;

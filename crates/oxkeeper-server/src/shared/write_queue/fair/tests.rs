@@ -235,6 +235,23 @@ fn a_fleet_that_writes_in_turn_does_not_starve_a_steady_writer() {
 }
 
 #[test]
+fn a_fleet_that_writes_in_turn_leaves_a_batch_its_share() {
+    for room in [0, 16 << 20] {
+        let mut writers = Writers::new(&[(100_000, 1500)]);
+        writers.away_for = 1400;
+        writers.room = room;
+        writers.serve_many(3000);
+
+        let before = writers.served;
+        let batch = writers.add(Kind::Pipeline(1000), 100_000);
+        writers.serve_many(1000);
+
+        let percent = 100 * writers.all[batch].written / (writers.served - before);
+        assert!((25..=55).contains(&percent), "{room}: {percent} %");
+    }
+}
+
+#[test]
 fn no_write_of_a_random_mixture_waits_for_more_than_two_rounds() {
     for seed in 0..200 {
         let mut r = Rng::named(seed, "writers");
