@@ -2,6 +2,7 @@
 
 import contextlib
 import fcntl
+import select
 import termios
 
 import pytest
@@ -34,6 +35,7 @@ def leave_in_a_stall(scope, requests, timeout_ms, clients=1, memory_limit_mib=20
     for owner in owners:
         owner.send(requests)
     wait("the requests to arrive", lambda: all(map(has_sent_all, owners)))
+    assert not select.select([owner.socket for owner in owners], [], [], 0)[0], "they have arrived only after the stall"
     for owner in owners:
         owner.disconnect()
     return server, stall
