@@ -277,35 +277,17 @@ impl Input {
     /// Removes the pings that follow the complete request at the start of `pending`, and returns
     /// their number.
     pub(super) fn take_pings(&mut self) -> usize {
-        let Some(waiting_bytes) = complete_frame(self.pending.iter()) else {
+        let Some(position) = self.find_ping() else {
             return 0;
         };
-        let total_bytes = self.pending.len() + self.ahead.len();
-        let start = total_bytes
-            .saturating_sub(self.unsearched)
-            .max(waiting_bytes);
-        self.unsearched = total_bytes - start;
 
-        // Move the unsearched end of `pending`, so that the search covers one buffer.
-        for byte in self.pending.drain(start.min(self.pending.len())..).rev() {
+        // Only what follows the first ping is moved, because `pending` keeps its memory.
+        for byte in self.pending.drain(position.min(self.pending.len())..).rev() {
             self.ahead.push_front(byte);
             self.is_readable = true;
         }
 
-        // Only what follows the first ping is copied.
-        let mut searched = self.ahead.len() - self.unsearched;
-        loop {
-            let Some(length) = complete_frame(self.ahead.range(searched..)) else {
-                self.unsearched = self.ahead.len() - searched;
-                return 0;
-            };
-            if is_ping(self.ahead.range(searched + PREFIX_BYTES..searched + length)) {
-                break;
-            }
-            searched += length;
-        }
-
-        let input = Vec::from(self.ahead.split_off(searched));
+        let input = Vec::from(self.ahead.split_off(position - self.pending.len()));
         let mut rest = &input[..];
         let mut pings = 0;
         while let Some(length) = complete_frame(rest.iter()) {
@@ -321,6 +303,25 @@ impl Input {
         self.unsearched = rest.len();
         self.release_empty_ahead();
         pings
+    }
+
+    /// Continues the search for such a ping. Its position counts from the start of `pending`.
+    fn find_ping(&mut self) -> Option<usize> {
+        let waiting_bytes = complete_frame(self.pending.iter())?;
+        let total_bytes = self.pending.len() + self.ahead.len();
+        self.unsearched = self.unsearched.min(total_bytes - waiting_bytes);
+
+        let mut rest = self.pending.iter().chain(&self.ahead);
+        rest.nth(total_bytes - self.unsearched - 1);
+        loop {
+            let length =
+                announced_frame(rest.clone()).filter(|length| *length <= self.unsearched)?;
+            if is_ping(rest.clone().take(length).skip(PREFIX_BYTES)) {
+                return Some(total_bytes - self.unsearched);
+            }
+            rest.nth(length - 1);
+            self.unsearched -= length;
+        }
     }
 }
 
@@ -441,6 +442,19 @@ mod tests {
         it.push(PING);
 
         assert_eq!(it.take_pings(), 1);
+        assert_eq!(it.ahead_capacity(), 0);
+    }
+
+    #[test]
+    fn a_search_that_finds_no_ping_takes_no_memory() {
+        let request: &[u8] = &[b"\0\0\0\x0c", PING].concat();
+        let mut it = Input {
+            pending: request.repeat(100),
+            unsearched: usize::MAX,
+            ..Input::default()
+        };
+
+        assert_eq!(it.take_pings(), 0);
         assert_eq!(it.ahead_capacity(), 0);
     }
 
