@@ -11,9 +11,10 @@
 //! - The oldest write proceeds once its own size in bytes has overtaken it. No write therefore waits
 //!   for more than two *rounds*, or twice the bytes in the queue, and one other grant.
 //! - A *batch* is a backlog that is several times the usual one in the queue. It is due that many
-//!   shares, or each of its writes would need a round. All batches together get at most half.
+//!   shares, or each of its writes would need a round. All batches together have at most as many
+//!   as the other writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A new or idle connection starts this part of an average write before the present. Without any
 /// credit it would wait for a crowd that moves in step, and with more the others would wait longer.
@@ -53,9 +54,10 @@ pub(super) struct FairQueue<T> {
     /// The sum of the sizes in `waiting`.
     bytes: usize,
     depths: usize,
-    batches: BTreeSet<Key>,
-    /// The bytes of other writes that may still precede the next batch. Its start alone would not bring
-    /// its turn, because the writes of idle connections advance no time.
+    /// By their arrival.
+    batches: BTreeMap<u64, Key>,
+    /// The bytes of other writes that may still precede the next batch, apart from those that proceed
+    /// for their age. Its start alone would not bring its turn, because idle connections advance no time.
     before_batch: usize,
     /// The bytes that have overtaken the oldest write, less those that have proceeded for their age.
     overtaking: usize,
@@ -70,7 +72,7 @@ impl<T> Default for FairQueue<T> {
             by_arrival: BTreeMap::new(),
             bytes: 0,
             depths: 0,
-            batches: BTreeSet::new(),
+            batches: BTreeMap::new(),
             before_batch: 0,
             overtaking: 0,
             now: 0,
@@ -162,26 +164,15 @@ impl<T> FairQueue<T> {
     fn insert(&mut self, key: Key, owner: T) {
         self.bytes += key.bytes;
         self.depths += key.depth;
-        self.batches.extend(key.is_batch.then_some(key));
+        if key.is_batch {
+            self.batches.insert(key.number, key);
+        }
         self.waiting.insert(key, owner);
         self.by_arrival.insert(key.number, key);
     }
 
     /// Takes the next write. Also returns how much of `room` it gets for the writes behind it.
     pub(super) fn pop(&mut self, room: usize) -> Option<(Key, usize, T)> {
-        let (key, extension, owner) = self.take_next(room)?;
-
-        let bytes = key.bytes + extension;
-        self.before_batch = if key.is_batch {
-            // Twice what the others are due, so that a batch is not hurried while time advances.
-            2 * (bytes * self.others() / self.shares_of(key)).min(self.bytes)
-        } else {
-            self.before_batch.saturating_sub(bytes)
-        };
-        Some((key, extension, owner))
-    }
-
-    fn take_next(&mut self, room: usize) -> Option<(Key, usize, T)> {
         let (_, &oldest) = self.by_arrival.first_key_value()?;
         let (&earliest, _) = self.waiting.first_key_value()?;
 
@@ -192,7 +183,11 @@ impl<T> FairQueue<T> {
         }
 
         self.now = self.now.max(earliest.start);
-        let due_batch = self.batches.first().filter(|_| self.before_batch == 0);
+        let due_batch = self
+            .batches
+            .values()
+            .next()
+            .filter(|_| self.before_batch == 0);
         let next = due_batch.copied().unwrap_or(earliest);
         if next != oldest {
             self.overtaking += next.bytes;
@@ -201,6 +196,14 @@ impl<T> FairQueue<T> {
         let owner = self.remove(next)?;
         let extension = self.due_extension(next, room.saturating_sub(next.bytes));
         self.overtaking += extension;
+
+        let bytes = next.bytes + extension;
+        self.before_batch = if next.is_batch {
+            let all_shares = self.shares_of(next) * (self.batches.len() + 1);
+            (bytes * self.others()).div_ceil(all_shares).min(self.bytes)
+        } else {
+            self.before_batch.saturating_sub(bytes)
+        };
         Some((next, extension, owner))
     }
 
@@ -217,7 +220,7 @@ impl<T> FairQueue<T> {
         self.by_arrival.remove(&key.number);
         self.bytes -= key.bytes;
         self.depths -= key.depth;
-        self.batches.remove(&key);
+        self.batches.remove(&key.number);
 
         if self.waiting.is_empty() {
             self.overtaking = 0;

@@ -235,19 +235,40 @@ fn a_fleet_that_writes_in_turn_does_not_starve_a_steady_writer() {
 }
 
 #[test]
-fn a_fleet_that_writes_in_turn_leaves_a_batch_its_share() {
-    for room in [0, 16 << 20] {
+fn a_fleet_that_writes_in_turn_leaves_batches_their_share() {
+    for (count, room) in [(1, 0), (1, 16 << 20), (10, 0), (10, 16 << 20)] {
         let mut writers = Writers::new(&[(100_000, 1500)]);
         writers.away_for = 1400;
         writers.room = room;
         writers.serve_many(3000);
 
         let before = writers.served;
-        let batch = writers.add(Kind::Pipeline(1000), 100_000);
+        let batches =
+            Vec::from_iter((0..count).map(|_| writers.add(Kind::Pipeline(1000), 100_000)));
         writers.serve_many(1000);
 
-        let percent = 100 * writers.all[batch].written / (writers.served - before);
-        assert!((25..=55).contains(&percent), "{room}: {percent} %");
+        let written: usize = batches.iter().map(|conn| writers.all[*conn].written).sum();
+        let percent = 100 * written / (writers.served - before);
+        assert!((25..=55).contains(&percent), "{count}, {room}: {percent} %");
+    }
+}
+
+#[test]
+fn batches_that_are_due_in_turn_do_not_keep_passing_a_quiet_writer() {
+    let mut writers = Writers::new(&[(20_000, 300)]);
+    writers.away_for = 30;
+    writers.room = 2 << 20;
+    writers.serve_many(3000);
+    for _ in 0..4 {
+        writers.add(Kind::Pipeline(300), 20_000);
+    }
+    // At first, they are new connections too.
+    writers.serve_many(2000);
+
+    for pause in 37..337 {
+        writers.serve_many(pause);
+        let quiet = writers.add(Kind::Quiet, 100);
+        assert!(writers.wait_of(quiet) <= 3 * writers.largest);
     }
 }
 
