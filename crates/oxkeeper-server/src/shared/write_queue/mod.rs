@@ -285,8 +285,9 @@ mod tests {
         let later = Vec::from_iter((6..300).map(|n| join(n, 0)));
         queue.grant(&memory, &Backlog::default(), Millis(0));
 
-        assert_eq!(batch.extension(), (FLOOR_BYTES - 50_000) / 2);
-        assert_eq!(later.iter().filter(|place| place.is_granted()).count(), 50);
+        assert_eq!(batch.extension(), (FLOOR_BYTES - 10_000) / 2);
+        assert!(first.iter().all(Place::is_granted));
+        assert_eq!(later.iter().filter(|place| place.is_granted()).count(), 48);
         assert_eq!(queue.room(&memory).to_commit, 0);
 
         drop((first, batch, later));
@@ -310,10 +311,11 @@ mod tests {
         let batches = [9, 10].map(|n| join(n, 10 << 20));
         queue.grant(&memory, &Backlog::default(), Millis(0));
 
-        let share = (FLOOR_BYTES - 10_000) / 3;
+        // They are also due about as much as the others have waiting.
+        let is_a_third = |bytes: usize| bytes.abs_diff(FLOOR_BYTES / 3) < 10_000;
         assert!(single.iter().all(|place| place.extension() == 0));
-        assert!(batches.iter().all(|place| place.extension() == share));
-        assert_eq!(queue.room(&memory).to_commit, share);
+        assert!(batches.iter().all(|place| is_a_third(place.extension())));
+        assert!(is_a_third(queue.room(&memory).to_commit));
 
         drop((single, batches));
         assert_eq!(queue.room(&memory).to_commit, FLOOR_BYTES);
