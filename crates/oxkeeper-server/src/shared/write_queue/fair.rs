@@ -11,8 +11,8 @@
 //! - The oldest write proceeds once its own size in bytes has overtaken it. No write therefore waits
 //!   for more than two *rounds*, or twice the bytes in the queue, and one other grant.
 //! - A *batch* is a backlog that is several times the usual one in the queue. It is due that many
-//!   shares, or each of its writes would need a round. All batches together have at most as many
-//!   as the other writes.
+//!   shares, or each of its writes would need a round. Beyond one each, all batches together have
+//!   at most as many as the other writes.
 
 use std::collections::BTreeMap;
 
@@ -179,7 +179,11 @@ impl<T> FairQueue<T> {
         // An extension here would overtake further writes that are due.
         if self.overtaking >= oldest.bytes {
             self.overtaking -= oldest.bytes;
-            return self.remove(oldest).map(|owner| (oldest, 0, owner));
+            let owner = self.remove(oldest)?;
+            if oldest.is_batch {
+                self.charge_batch(oldest, 0);
+            }
+            return Some((oldest, 0, owner));
         }
 
         self.now = self.now.max(earliest.start);
@@ -197,14 +201,19 @@ impl<T> FairQueue<T> {
         let extension = self.due_extension(next, room.saturating_sub(next.bytes));
         self.overtaking += extension;
 
-        let bytes = next.bytes + extension;
-        self.before_batch = if next.is_batch {
-            let all_shares = self.shares_of(next) * (self.batches.len() + 1);
-            (bytes * self.others()).div_ceil(all_shares).min(self.bytes)
+        if next.is_batch {
+            self.charge_batch(next, extension);
         } else {
-            self.before_batch.saturating_sub(bytes)
-        };
+            self.before_batch = self.before_batch.saturating_sub(next.bytes);
+        }
         Some((next, extension, owner))
+    }
+
+    /// For a batch that has just been taken: sets what the other writes are due in return.
+    fn charge_batch(&mut self, key: Key, extension: usize) {
+        let all_shares = self.shares_of(key) * (self.batches.len() + 1);
+        let due = ((key.bytes + extension) * self.others()).div_ceil(all_shares);
+        self.before_batch = due.min(self.bytes);
     }
 
     /// A slow disk frees room rarely, and a batch could not join again before the others have taken it.

@@ -189,6 +189,21 @@ fn a_batch_shares_the_queue_with_a_crowd_as_with_one_writer() {
 }
 
 #[test]
+fn batches_of_large_writes_leave_half_to_a_crowd_of_small_ones() {
+    let mut writers = Writers::new(&[(1000, 300)]);
+    writers.away_for = 30;
+    writers.serve_many(3000);
+
+    let before = writers.served;
+    let batches = [(); 8].map(|()| writers.add(Kind::Pipeline(1000), 100_000));
+    writers.serve_many(100_000);
+
+    let written: usize = batches.iter().map(|conn| writers.all[*conn].written).sum();
+    let percent = 100 * written / (writers.served - before);
+    assert!(percent <= 55, "{percent} %");
+}
+
+#[test]
 fn a_batch_whose_first_writes_arrived_alone_does_not_wait_for_a_round() {
     let mut writers = Writers::new(&[(100_000, 300)]);
     writers.away_for = 30;
