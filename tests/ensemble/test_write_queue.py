@@ -166,6 +166,34 @@ def test_a_batch_at_the_outstanding_limit_is_not_read_ahead(scope):
     assert server.request("/metrics").by_label("oxkeeper_memory_ledger_bytes")["buffers"] < 1 << 20
 
 
+@pytest.mark.needs("cc")
+def test_a_batch_that_reaches_the_outstanding_limit_is_read_as_fast_as_it_is_served(scope):
+    """The Go client gives up on a send that blocks while the server works off what it has read ahead."""
+    [server] = start(scope, "o", "globalOutstandingLimit=100", sync_delay=0).servers
+    sender = server.client(timeout_ms=600_000)
+    write = wire.frame(wire.set_data("/own", bytes(20_000)))
+    sent = []
+
+    def send():
+        with contextlib.suppress(OSError):
+            while True:
+                sent.append(sender.socket.sendall(write))
+
+    def sent_after(responses):
+        equal({sender.result() for _ in range(responses)}, {0})
+        return len(sent)
+
+    # The first window holds about 50 of these writes, and 800 more are read ahead until it has grown.
+    server.set_sync_delay(1)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pool.submit(send)
+        try:
+            before, after = sent_after(400), sent_after(400)
+        finally:
+            sender.shut_down(socket.SHUT_RDWR)
+    assert after - before > 200
+
+
 @pytest.mark.needs("network")
 @pytest.mark.parametrize(("index", "expected"), [(0, 1), (2, 0)], ids=["follower", "leader"])
 def test_a_ping_overtakes_a_single_write_only_on_the_leader(scope, index, expected):

@@ -168,11 +168,10 @@ impl Input {
         self.ahead.capacity()
     }
 
-    /// Returns `allowed`, or what was read ahead under an earlier, larger value. The client's send
-    /// would otherwise block while the difference drains.
+    /// The most that `ahead` has held since it was last empty, as far as memory `allowed` that.
     pub(super) fn keep_level(&mut self, allowed: usize) -> usize {
         self.level = self.level.max(self.ahead.len().min(allowed));
-        self.level.max(allowed)
+        self.level
     }
 
     pub(super) fn ahead_bytes(&self) -> usize {

@@ -136,7 +136,7 @@ impl Connection {
         let reserved = memory.buffers_half() as usize / 4;
         let room = memory.read_ahead_max().saturating_sub(reserved);
 
-        let level = self.input.keep_level(room.saturating_sub(reserved / 2));
+        let room_at_once = room.saturating_sub(reserved / 2);
         let room = room.max(self.input.ahead_capacity());
 
         // The search copies the socket's input.
@@ -149,7 +149,8 @@ impl Connection {
             && !self.flow.depends_on_queue()
             && self.outstanding_facts(port).holds_back();
         let read_ahead = ReadAhead {
-            level,
+            level: self.input.keep_level(room_at_once),
+            room_at_once,
             room,
             is_at_limit,
             through_ping: self.input.through_ping,

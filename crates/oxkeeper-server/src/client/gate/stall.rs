@@ -29,15 +29,17 @@ pub(in crate::client) fn stall_period(timeout: Millis) -> Millis {
 /// What the read-ahead depends on. Sizes are those of all the input that it would then hold.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::client) struct ReadAhead {
-    /// What the memory allows at once, and at most.
+    /// What it has held before. The client's send would block for as long as that drained.
     pub level: usize,
+    pub room_at_once: usize,
     pub room: usize,
     /// The next [`STALL_REQUESTS_MAX`] requests, if it has as many.
     pub within_count: Option<usize>,
     pub to_wake_sender: usize,
     /// Up to a ping with which the client has ended its batch. 0 if there is none in the socket.
     pub through_ping: usize,
-    /// `globalOutstandingLimit` holds the connection back, and the queue of writes does not, so ZooKeeper would read no further.
+    /// `globalOutstandingLimit` holds the connection back, and the queue of writes does not. ZooKeeper
+    /// would then read only as fast as it serves.
     pub is_at_limit: bool,
     /// How many [periods](stall_period) have passed since a request last proceeded.
     pub stuck_periods: usize,
@@ -52,7 +54,10 @@ impl ReadAhead {
         } else {
             self.for_sender()
         };
-        for_sender.max(self.through_ping).min(self.room)
+        for_sender
+            .max(self.level)
+            .max(self.through_ping)
+            .min(self.room)
     }
 
     /// ZooKeeper would have read these requests. A client that leaves loses those that are still in
@@ -60,7 +65,7 @@ impl ReadAhead {
     /// the send moving.
     fn for_sender(self) -> usize {
         let within_count = self.within_count.unwrap_or(usize::MAX);
-        let at_once = self.level.min(within_count).min(STALL_BYTES_MAX);
+        let at_once = self.room_at_once.min(within_count).min(STALL_BYTES_MAX);
 
         // Only a connection that stands still may exceed the count. One that advances would add to
         // the excess for as long as its client sends.
@@ -122,7 +127,17 @@ mod tests {
                 |it| (it.is_at_limit, it.through_ping) = (true, 3 * MIB),
                 3 * MIB,
             ),
-            ("little memory", |it| it.level = MIB, MIB),
+            ("little memory", |it| it.room_at_once = MIB, MIB),
+            (
+                "an earlier level at the limit",
+                |it| (it.is_at_limit, it.level) = (true, 8 * MIB),
+                8 * MIB,
+            ),
+            (
+                "an earlier level beyond the count",
+                |it| (it.within_count, it.level) = (Some(MIB), 5 * MIB),
+                5 * MIB,
+            ),
             ("many requests", |it| it.within_count = Some(MIB), MIB),
             (
                 "a blocked sender of large requests",
@@ -151,7 +166,8 @@ mod tests {
 
         for (name, change, expected) in rows {
             let mut read_ahead = ReadAhead {
-                level: 50 * MIB,
+                level: 0,
+                room_at_once: 50 * MIB,
                 room: 100 * MIB,
                 within_count: None,
                 to_wake_sender: 0,
