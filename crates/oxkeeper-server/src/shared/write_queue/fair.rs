@@ -209,11 +209,11 @@ impl<T> FairQueue<T> {
         Some((next, extension, owner))
     }
 
-    /// For a batch that has just been taken: sets what the other writes are due in return.
+    /// For a batch that has just been taken: adds what the other writes are due in return.
     fn charge_batch(&mut self, key: Key, extension: usize) {
         let all_shares = self.shares_of(key) * (self.batches.len() + 1);
         let due = ((key.bytes + extension) * self.others()).div_ceil(all_shares);
-        self.before_batch = due.min(self.bytes);
+        self.before_batch = (self.before_batch + due).min(self.bytes);
     }
 
     /// A slow disk frees room rarely, and a batch could not join again before the others have taken it.
