@@ -36,6 +36,7 @@ pub(super) struct Input {
     ahead: VecDeque<u8>,
     /// See [`Input::keep_level`].
     level: usize,
+    used: usize,
     /// What is still to be read ahead so that the client's send moves, and when that was decided.
     pub owed: usize,
     pub owed_since: Millis,
@@ -150,6 +151,7 @@ impl Input {
 
     fn read_buffered(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.ahead.read(buffer)?;
+        self.used += length;
         self.release_empty_ahead();
         Ok(length)
     }
@@ -158,6 +160,7 @@ impl Input {
         if self.ahead.is_empty() {
             self.ahead = VecDeque::new();
             self.level = 0;
+            self.used = 0;
             self.owed = 0;
             self.through_ping = 0;
         }
@@ -168,9 +171,13 @@ impl Input {
         self.ahead.capacity()
     }
 
-    /// The most that `ahead` has held since it was last empty, as far as memory `allowed` that.
-    pub(super) fn keep_level(&mut self, allowed: usize) -> usize {
-        self.level = self.level.max(self.ahead.len().min(allowed));
+    /// The most that `ahead` has held since it was last empty. Refilling that takes no more memory.
+    /// While it exceeds `wanted`, it sinks by a quarter of what is used, so the client's send still moves.
+    pub(super) fn keep_level(&mut self, wanted: Option<usize>) -> usize {
+        let used = std::mem::take(&mut self.used);
+        if wanted.is_some_and(|wanted| self.ahead.len() > wanted) {
+            self.level = self.level.saturating_sub(used / 4);
+        }
         self.level
     }
 
@@ -269,6 +276,7 @@ impl Input {
 
     fn push(&mut self, input: &[u8]) {
         self.ahead.extend(input);
+        self.level = self.level.max(self.ahead.len());
         self.unsearched = self.unsearched.saturating_add(input.len());
         self.has_new_bytes = true;
     }
@@ -399,6 +407,17 @@ mod tests {
 
         let bytes = [1, 2, 3, 4].map(|count| it.ahead_within(count));
         assert_eq!(bytes, [Some(0), Some(10), Some(22), None]);
+    }
+
+    #[test]
+    fn the_level_ahead_sinks_slowly_and_only_while_it_is_too_high() {
+        for (wanted, expected) in [(None, 1000), (Some(600), 1000), (Some(599), 900)] {
+            let mut it = Input::default();
+            it.push(&[0; 1000]);
+            it.read_buffered(&mut [0; 400]).unwrap();
+
+            assert_eq!([(); 2].map(|()| it.keep_level(wanted)), [expected; 2]);
+        }
     }
 
     #[test]

@@ -148,13 +148,14 @@ impl Connection {
         let is_at_limit = self.flow.reason() == Some(Wait::Pipeline)
             && !self.flow.depends_on_queue()
             && self.outstanding_facts(port).holds_back();
+        let within_count = self.input.ahead_within(STALL_REQUESTS_MAX);
         let read_ahead = ReadAhead {
-            level: self.input.keep_level(room_at_once),
+            level: self.input.keep_level(within_count),
             room_at_once,
             room,
             is_at_limit,
             through_ping: self.input.through_ping,
-            within_count: self.input.ahead_within(STALL_REQUESTS_MAX),
+            within_count,
             to_wake_sender: self.input.ahead_bytes() + self.input.owed,
             stuck_periods,
         };

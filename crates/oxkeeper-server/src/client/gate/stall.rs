@@ -67,8 +67,8 @@ impl ReadAhead {
         let within_count = self.within_count.unwrap_or(usize::MAX);
         let at_once = self.room_at_once.min(within_count).min(STALL_BYTES_MAX);
 
-        // Only a connection that stands still may exceed the count. One that advances would add to
-        // the excess for as long as its client sends.
+        // Only a connection that stands still may grow beyond the count. One that advances would add
+        // to the excess for as long as its client sends.
         let most = within_count.saturating_add(self.stuck_periods * SEND_WAKING_BYTES);
         self.to_wake_sender.clamp(at_once, most)
     }
@@ -118,7 +118,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn the_read_ahead_ends_at_the_count_unless_the_connection_stands_still() {
+    fn the_read_ahead_grows_only_to_the_count_unless_the_connection_stands_still() {
         let rows: [Row<ReadAhead, usize>; _] = [
             ("few large requests", |_| {}, 16 * MIB),
             ("at the limit", |it| it.is_at_limit = true, 0),
