@@ -51,6 +51,8 @@ pub(super) struct Input {
     /// The client has closed its side. No further event will come, so reading must continue to the
     /// end of the stream.
     pub has_ended: bool,
+    /// A reset that reading ahead has met. The kernel reports it only once.
+    reset_ahead: Option<io::Error>,
     /// The client has left, and a closeSession was among its last requests.
     has_final_close: bool,
     has_new_bytes: bool,
@@ -220,13 +222,23 @@ impl Input {
                     result.bytes += length;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // `is_readable` stays set, so that the ordinary read finds a close or an error.
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => {
+                    self.reset_ahead = Some(error);
+                    break;
+                }
+                // `is_readable` stays set, so that the ordinary read finds the end of the stream.
                 _ => break,
             }
         }
 
         self.owed = self.owed.saturating_sub(result.bytes);
         result
+    }
+
+    pub(super) fn take_error(&mut self, socket: &TcpStream) -> Option<io::Error> {
+        self.reset_ahead
+            .take()
+            .or_else(|| socket.take_error().ok().flatten())
     }
 
     /// Sets `through_ping`, if `ahead_max` has room for all the input. A value that looks like a ping
@@ -418,6 +430,28 @@ mod tests {
 
             assert_eq!([(); 2].map(|()| it.keep_level(wanted)), [expected; 2]);
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_reset_is_reported_once_although_reading_ahead_has_met_it() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let socket = TcpStream::from(listener.accept().unwrap().0);
+        socket2::SockRef::from(&client)
+            .set_linger(Some(std::time::Duration::ZERO))
+            .unwrap();
+        drop(client);
+
+        // This socket blocks until the reset has arrived.
+        let mut it = Input {
+            is_readable: true,
+            ..Input::default()
+        };
+        it.read_ahead(&socket, usize::MAX, usize::MAX);
+
+        let errors = [(); 2].map(|()| it.take_error(&socket).map(|error| error.kind()));
+        assert_eq!(errors, [Some(ErrorKind::ConnectionReset), None]);
     }
 
     #[test]

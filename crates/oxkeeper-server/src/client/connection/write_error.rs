@@ -17,10 +17,10 @@ impl Connection {
     /// A writer that waits for its turn sends nothing, so no write would report a reset. After an
     /// orderly close the error is `BrokenPipe`, and the writer keeps that turn.
     #[inline]
-    pub(super) fn check_reset(&self) -> io::Result<()> {
+    pub(super) fn check_reset(&mut self) -> io::Result<()> {
         if self.input.has_ended
             && matches!(self.flow.reason(), Some(Wait::Window | Wait::Pipeline))
-            && let Ok(Some(error)) = self.output.sender.socket.take_error()
+            && let Some(error) = self.input.take_error(&self.output.sender.socket)
             && error.kind() == ErrorKind::ConnectionReset
         {
             return Err(error);
