@@ -3,23 +3,22 @@
 //! While a request waits, later input normally stays in the socket, which slows the client down. If
 //! the end of the wait depends on the client, or the wait is long, the input is read ahead instead.
 
+mod ahead;
+
+use ahead::Ahead;
 use oxkeeper_machine::net::TcpStream;
-use oxkeeper_types::{Millis, OpCode};
-use std::collections::VecDeque;
+use oxkeeper_types::OpCode;
 use std::io::{self, ErrorKind, Read};
 use std::ops::RangeInclusive;
 
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
-const AHEAD_READ_BYTES: usize = 16 << 10;
-
 /// A request of up to this size never waits for room.
 const SMALL_REQUEST_BYTES: usize = 4 << 10;
 
 const PREFIX_BYTES: usize = 4;
 const XID_BYTES: usize = 4;
-const PING: &[u8] = b"\0\0\0\x08\xff\xff\xff\xfe\0\0\0\x0b";
 
 /// mimalloc keeps blocks between these sizes on pages of 4 MiB, with a dozen size classes. A freed
 /// block stays resident until its whole page is free, and no account sees it.
@@ -33,17 +32,7 @@ pub(super) struct Input {
     /// Begins with the next request.
     pub pending: Vec<u8>,
     /// Follows `pending`.
-    ahead: VecDeque<u8>,
-    /// See [`Input::keep_level`].
-    level: usize,
-    used: usize,
-    /// What is still to be read ahead so that the client's send moves, and when that was decided.
-    pub owed: usize,
-    pub owed_since: Millis,
-    /// How much `ahead` must hold to include a ping that ends the socket's input, or 0, and when that
-    /// was last looked for.
-    pub through_ping: usize,
-    pub peeked_at: Millis,
+    pub ahead: Ahead,
     /// How many of the newest bytes in `pending` and `ahead` have not been searched for pings.
     unsearched: usize,
     /// More may follow `pending` without an event.
@@ -90,7 +79,7 @@ impl Input {
 
     /// How much input follows `pending`.
     pub(super) fn unread(&self, socket: &TcpStream) -> usize {
-        self.ahead.len()
+        self.ahead.bytes.len()
             + if self.is_readable {
                 socket.arrived()
             } else {
@@ -137,8 +126,8 @@ impl Input {
     /// Reads what follows `pending`.
     #[inline]
     pub(super) fn read(&mut self, mut socket: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
-        if !self.ahead.is_empty() {
-            return self.read_buffered(buffer);
+        if !self.ahead.bytes.is_empty() {
+            return self.ahead.read(buffer);
         }
 
         let length = socket.read(buffer).inspect_err(|error| {
@@ -151,45 +140,9 @@ impl Input {
         Ok(length)
     }
 
-    fn read_buffered(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.ahead.read(buffer)?;
-        self.used += length;
-        self.release_empty_ahead();
-        Ok(length)
-    }
-
-    fn release_empty_ahead(&mut self) {
-        if self.ahead.is_empty() {
-            self.ahead = VecDeque::new();
-            self.level = 0;
-            self.used = 0;
-            self.owed = 0;
-            self.through_ping = 0;
-        }
-    }
-
-    /// The input that it can hold ahead without more memory.
-    pub(super) fn ahead_capacity(&self) -> usize {
-        self.ahead.capacity()
-    }
-
-    /// The most that `ahead` has held since it was last empty. Refilling that takes no more memory.
-    /// While it exceeds `wanted`, it sinks by a quarter of what is used, so the client's send still moves.
-    pub(super) fn keep_level(&mut self, wanted: Option<usize>) -> usize {
-        let used = std::mem::take(&mut self.used);
-        if wanted.is_some_and(|wanted| self.ahead.len() > wanted) {
-            self.level = self.level.saturating_sub(used / 4);
-        }
-        self.level
-    }
-
-    pub(super) fn ahead_bytes(&self) -> usize {
-        self.ahead.len()
-    }
-
     /// How much of the input ahead belongs to the next `count` requests. `None` if it has fewer.
     pub(super) fn ahead_within(&self, count: usize) -> Option<usize> {
-        let mut rest = self.pending.iter().chain(&self.ahead);
+        let mut rest = self.pending.iter().chain(&self.ahead.bytes);
         let mut bytes = 0;
         for _ in 0..count {
             let length = announced_frame(rest.clone())?;
@@ -206,11 +159,11 @@ impl Input {
         bytes_max: usize,
         turn_bytes: usize,
     ) -> ReadAhead {
-        let mut buffer = [0; AHEAD_READ_BYTES];
+        let mut buffer = [0; ahead::CHUNK_BYTES];
         let mut result = ReadAhead::default();
 
         while self.is_readable {
-            result.is_full = self.ahead.len() + buffer.len() > bytes_max;
+            result.is_full = self.ahead.bytes.len() + buffer.len() > bytes_max;
             result.has_more = !result.is_full && result.bytes >= turn_bytes;
             if result.is_full || result.has_more {
                 break;
@@ -231,7 +184,6 @@ impl Input {
             }
         }
 
-        self.owed = self.owed.saturating_sub(result.bytes);
         result
     }
 
@@ -239,15 +191,6 @@ impl Input {
         self.reset_ahead
             .take()
             .or_else(|| socket.take_error().ok().flatten())
-    }
-
-    /// Sets `through_ping`, if `ahead_max` has room for all the input. A value that looks like a ping
-    /// counts too, which only reads it earlier.
-    pub(super) fn find_final_ping(&mut self, socket: &TcpStream, ahead_max: usize) {
-        let arrived = socket.arrived();
-        let needed = self.ahead.len() + arrived + AHEAD_READ_BYTES;
-        let is_found = needed <= ahead_max && socket.peek_arrived(arrived).ends_with(PING);
-        self.through_ping = if is_found { needed } else { 0 };
     }
 
     /// After the client has left: returns whether a closeSession is waiting, or `None` if some input
@@ -274,7 +217,7 @@ impl Input {
 
     fn holds_close(&self, peeked: &[u8]) -> bool {
         let close = OpCode::CloseSession.number().to_be_bytes();
-        let mut rest = self.pending.iter().chain(&self.ahead).chain(peeked);
+        let mut rest = self.pending.iter().chain(&self.ahead.bytes).chain(peeked);
 
         while let Some(length) = announced_frame(rest.clone()) {
             let opcode = rest.clone().take(length).skip(PREFIX_BYTES + XID_BYTES);
@@ -287,8 +230,7 @@ impl Input {
     }
 
     fn push(&mut self, input: &[u8]) {
-        self.ahead.extend(input);
-        self.level = self.level.max(self.ahead.len());
+        self.ahead.push(input);
         self.unsearched = self.unsearched.saturating_add(input.len());
         self.has_new_bytes = true;
     }
@@ -302,35 +244,35 @@ impl Input {
 
         // Only what follows the first ping is moved, because `pending` keeps its memory.
         for byte in self.pending.drain(position.min(self.pending.len())..).rev() {
-            self.ahead.push_front(byte);
+            self.ahead.bytes.push_front(byte);
             self.is_readable = true;
         }
 
-        let input = Vec::from(self.ahead.split_off(position - self.pending.len()));
+        let input = Vec::from(self.ahead.bytes.split_off(position - self.pending.len()));
         let mut rest = &input[..];
         let mut pings = 0;
         while let Some(length) = complete_frame(rest.iter()) {
             if is_ping(rest[PREFIX_BYTES..length].iter()) {
                 pings += 1;
             } else {
-                self.ahead.extend(&rest[..length]);
+                self.ahead.bytes.extend(&rest[..length]);
             }
             rest = &rest[length..];
         }
 
-        self.ahead.extend(rest);
+        self.ahead.bytes.extend(rest);
         self.unsearched = rest.len();
-        self.release_empty_ahead();
+        self.ahead.release_if_empty();
         pings
     }
 
     /// Continues the search for such a ping. Its position counts from the start of `pending`.
     fn find_ping(&mut self) -> Option<usize> {
         let waiting_bytes = complete_frame(self.pending.iter())?;
-        let total_bytes = self.pending.len() + self.ahead.len();
+        let total_bytes = self.pending.len() + self.ahead.bytes.len();
         self.unsearched = self.unsearched.min(total_bytes - waiting_bytes);
 
-        let mut rest = self.pending.iter().chain(&self.ahead);
+        let mut rest = self.pending.iter().chain(&self.ahead.bytes);
         rest.nth(total_bytes - self.unsearched - 1);
         loop {
             let length =
@@ -379,6 +321,7 @@ fn is_ping<'a>(request: impl Iterator<Item = &'a u8>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::ahead::PING;
     use super::*;
 
     #[test]
@@ -419,17 +362,6 @@ mod tests {
 
         let bytes = [1, 2, 3, 4].map(|count| it.ahead_within(count));
         assert_eq!(bytes, [Some(0), Some(10), Some(22), None]);
-    }
-
-    #[test]
-    fn the_level_ahead_sinks_slowly_and_only_while_it_is_too_high() {
-        for (wanted, expected) in [(None, 1000), (Some(600), 1000), (Some(599), 900)] {
-            let mut it = Input::default();
-            it.push(&[0; 1000]);
-            it.read_buffered(&mut [0; 400]).unwrap();
-
-            assert_eq!([(); 2].map(|()| it.keep_level(wanted)), [expected; 2]);
-        }
     }
 
     #[test]
@@ -477,11 +409,9 @@ mod tests {
             let input = requests.concat();
             for split in 0..input.len() {
                 let (read, peeked) = input.split_at(split);
-                let it = Input {
-                    pending: read[..split / 2].to_vec(),
-                    ahead: read[split / 2..].to_vec().into(),
-                    ..Input::default()
-                };
+                let mut it = Input::default();
+                it.keep(&read[..split / 2]);
+                it.push(&read[split / 2..]);
                 assert_eq!(it.holds_close(peeked), expected, "{requests:?} at {split}");
             }
         }
@@ -494,7 +424,7 @@ mod tests {
         it.push(PING);
 
         assert_eq!(it.take_pings(), 1);
-        assert_eq!(it.ahead_capacity(), 0);
+        assert_eq!(it.ahead.capacity(), 0);
     }
 
     #[test]
@@ -507,7 +437,7 @@ mod tests {
         };
 
         assert_eq!(it.take_pings(), 0);
-        assert_eq!(it.ahead_capacity(), 0);
+        assert_eq!(it.ahead.capacity(), 0);
     }
 
     #[test]
@@ -530,11 +460,11 @@ mod tests {
                     pings += it.take_pings();
 
                     let mut buffer = [0; 5];
-                    let length = it.read_buffered(&mut buffer).unwrap();
+                    let length = it.ahead.read(&mut buffer).unwrap();
                     it.pending.extend(&buffer[..length]);
                 }
 
-                it.pending.extend(it.ahead);
+                it.pending.extend(it.ahead.bytes);
                 assert_eq!(it.pending, request.repeat(3));
                 assert_eq!(pings, 3);
             }

@@ -5,7 +5,7 @@ use super::Connection;
 use super::waits::{OUTPUT_RETRY, Pass};
 use crate::client::end::End;
 use crate::client::gate::stall::{
-    Ping, ReadAhead, SEND_WAKING_BYTES, STALL, STALL_BYTES_MAX, STALL_REQUESTS_MAX, stall_period,
+    Ping, ReadAhead, STALL, STALL_BYTES_MAX, STALL_REQUESTS_MAX, stall_period,
 };
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, write_status};
@@ -126,9 +126,8 @@ impl Connection {
 
         // A connection's share of the queue can be too small to wake its client's send.
         let is_held_back = stuck_periods > 0 || self.flow.depends_on_queue();
-        if is_held_back && now - self.input.owed_since >= period {
-            self.input.owed = SEND_WAKING_BYTES;
-            self.input.owed_since = now;
+        if is_held_back {
+            self.input.ahead.plan_to_wake_sender(period, now);
         }
 
         // All writers stall together, so they must leave room for other clients' reads.
@@ -137,12 +136,11 @@ impl Connection {
         let room = memory.read_ahead_max().saturating_sub(reserved);
 
         let room_at_once = room.saturating_sub(reserved / 2);
-        let room = room.max(self.input.ahead_capacity());
+        let room = room.max(self.input.ahead.capacity());
 
-        // The search copies the socket's input.
-        if do_pings_overtake && now - self.input.peeked_at >= period {
-            self.input.peeked_at = now;
-            self.input.find_final_ping(&self.output.sender.socket, room);
+        if do_pings_overtake {
+            let socket = &self.output.sender.socket;
+            self.input.ahead.find_final_ping(socket, room, period, now);
         }
 
         let is_at_limit = self.flow.reason() == Some(Wait::Pipeline)
@@ -150,13 +148,13 @@ impl Connection {
             && self.outstanding_facts(port).holds_back();
         let within_count = self.input.ahead_within(STALL_REQUESTS_MAX);
         let read_ahead = ReadAhead {
-            level: self.input.keep_level(within_count),
+            level: self.input.ahead.review_level(within_count),
             room_at_once,
             room,
             is_at_limit,
-            through_ping: self.input.through_ping,
+            through_ping: self.input.ahead.through_ping(),
             within_count,
-            to_wake_sender: self.input.ahead_bytes() + self.input.owed,
+            to_wake_sender: self.input.ahead.to_wake_sender(),
             stuck_periods,
         };
         let is_full = self.read_ahead(port, read_ahead.bytes());

@@ -18,12 +18,20 @@ pub(in crate::client) const STALL_BYTES_MAX: usize = WINDOW_BYTES_MAX;
 /// Linux wakes a blocked sender once a third of its buffer of up to 4 MiB is free.
 pub(in crate::client) const SEND_WAKING_BYTES: usize = 2 << 20;
 
+/// See [`sunk_level`].
+const SINKING_DIVISOR: usize = 4;
+
 /// More than a connect string is likely to list.
 const SERVERS_MAX: i64 = 12;
 
 /// kazoo gives up on a blocked send after its session timeout divided by the number of servers.
 pub(in crate::client) fn stall_period(timeout: Millis) -> Millis {
     Millis((timeout.0 / SERVERS_MAX).max(1))
+}
+
+/// An excess of input ahead is refilled only in part, so that it ends while the client's send still moves.
+pub(in crate::client) fn sunk_level(level: usize, used: usize) -> usize {
+    level.saturating_sub(used / SINKING_DIVISOR)
 }
 
 /// What the read-ahead depends on. Sizes are those of all the input that it would then hold.
