@@ -31,7 +31,7 @@ impl Ensemble {
     }
 
     /// Whether Zab may see this input from a peer.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_admitted(
         &mut self,
         cx: &mut Step,

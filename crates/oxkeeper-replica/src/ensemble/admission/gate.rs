@@ -108,13 +108,27 @@ impl Admission {
     }
 
     /// Sees each input from a peer before Zab does.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn admit(
         &mut self,
         cx: &mut Step,
         zab: &Zab,
         input: &mut Event,
     ) -> Result<(), Refusal> {
+        // Each write brings several of these, which must not pay for the call.
+        if let Event::Packet { packet, .. } = input
+            && let Packet::Request { .. }
+            | Packet::Proposal { .. }
+            | Packet::Ack { .. }
+            | Packet::Commit { .. } = packet
+        {
+            return Ok(());
+        }
+        self.check_input(cx, zab, input)
+    }
+
+    #[inline(never)]
+    fn check_input(&mut self, cx: &mut Step, zab: &Zab, input: &mut Event) -> Result<(), Refusal> {
         match input {
             Event::Packet {
                 link,
