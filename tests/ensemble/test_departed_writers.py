@@ -3,11 +3,13 @@
 import contextlib
 import fcntl
 import select
+import ssl
 import termios
 
 import pytest
 
 from harness import wire
+from harness.certificates import certificate, stores
 from harness.checks import equal, wait
 from harness.cluster import Cluster
 
@@ -118,3 +120,24 @@ def test_a_reset_without_a_close_ends_the_connection_during_the_stall(scope):
     stall.stop()
 
     assert 0 < writes_at_release(server) < len(WRITES)
+
+
+@pytest.mark.needs("openssl")
+def test_resets_behind_tls_records_end_their_connections_during_the_stall(scope):
+    """One read can meet both the last records and the reset, which the kernel reports only once."""
+    cluster = Cluster(scope).configure("o", *SETTINGS, memory_limit_mib=2048)
+    [server] = cluster.servers
+    server.configure(f"secureClientPortAddress={server.address}", f"secureClientPort={server.secure_port}")
+    server.configure("ssl.clientAuth=none", stores(certificate(scope, "server"), "ssl"))
+    cluster.start()
+    server.client().create("/value")
+
+    tls = ssl.create_default_context(cafile=scope.dir / "server.crt")
+    writers = [wire.Client(server.secure_port, tls=tls, timeout_ms=600_000) for _ in range(30)]
+    stall = server.stall_disk()
+    for writer in writers:
+        writer.send(WRITES[:10])
+        writer.disconnect()
+
+    wait("the resets to be noticed", lambda: server.log.read_text().count("Connection reset by peer") == len(writers))
+    stall.stop()

@@ -108,6 +108,8 @@ struct Session {
     frames: Option<Frames>,
     /// The error that ended the connection.
     broken: Option<String>,
+    /// An error of the socket that a read has met behind its data. The kernel reports it only once.
+    unreported: Option<io::Error>,
 }
 
 impl Stream {
@@ -175,6 +177,7 @@ impl Stream {
             withheld: 0,
             frames,
             broken: None,
+            unreported: None,
         };
 
         Stream {
@@ -312,6 +315,15 @@ impl Stream {
         match &session.connection {
             Some(connection) if connection.wants_write() => session.withheld,
             _ => 0,
+        }
+    }
+
+    /// Takes the socket's pending error, even if a read has already met it behind its data. Not API.
+    #[doc(hidden)]
+    pub fn take_error(&self) -> io::Result<Option<io::Error>> {
+        match self.session().unreported.take() {
+            Some(error) => Ok(Some(error)),
+            None => self.socket.take_error(),
         }
     }
 
@@ -518,6 +530,10 @@ impl Stream {
             return Ok(n);
         }
 
+        if let Some(error) = session.unreported.take() {
+            return Err(error);
+        }
+
         let mut filled = 0;
         let taken = loop {
             filled += match session.take_plaintext(&mut into[filled..]) {
@@ -557,10 +573,12 @@ impl Stream {
             Ordering::Release,
         );
 
-        // An error after some data was read recurs on the next read.
-        taken
-            .map(|()| filled)
-            .or_else(|error| if filled > 0 { Ok(filled) } else { Err(error) })
+        match taken {
+            Err(error) if filled == 0 => return Err(error),
+            Err(error) if !recurs(&error) => session.unreported = Some(error),
+            _ => {}
+        }
+        Ok(filled)
     }
 
     /// Decrypts record by record, so that `rustls` buffers little.
@@ -754,6 +772,12 @@ fn has_peer_left(socket: &TcpStream) -> bool {
 #[cfg(not(target_os = "linux"))]
 fn has_peer_left(_: &TcpStream) -> bool {
     false
+}
+
+/// Whether the next read finds the same cause by itself, if that still holds.
+fn recurs(error: &io::Error) -> bool {
+    let is_temporary = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted);
+    is_temporary || error.raw_os_error().is_none()
 }
 
 fn load_timeout(micros: &AtomicU64) -> Duration {

@@ -95,7 +95,11 @@ impl TcpStream {
     }
 
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
-        of_any!(&self.0, socket => socket.take_error())
+        match &self.0 {
+            Stream::Real(socket) => socket.take_error(),
+            Stream::Simulated(socket) => socket.take_error(),
+            Stream::Secured(secured) => secured.take_error(),
+        }
     }
 
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {

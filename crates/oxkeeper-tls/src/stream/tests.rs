@@ -109,6 +109,34 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
     assert_eq!((&server).read(&mut [0; 8]).unwrap(), 0, "the end");
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn a_reset_behind_data_is_reported_once() {
+    type Query = fn(&Stream) -> Option<io::Error>;
+    let by_reading: Query = |stream| stream.receive(&mut [0; 100], false).err();
+    let by_asking: Query = |stream| stream.take_error().unwrap();
+
+    let issuer = Issuer::new("reset");
+    let of = context(issuer.member("a", &["localhost"]));
+    for queries in [[by_reading, by_asking], [by_asking, by_reading]] {
+        let (client, server) = streams(&of, &of);
+        thread::scope(|scope| {
+            scope.spawn(|| server.finish_handshake(TIMEOUT).unwrap());
+            (&client).write_all(b"data").unwrap();
+        });
+
+        // As if it had been killed: without close_notify.
+        client.session().connection = None;
+        rustix::net::sockopt::set_socket_linger(client.socket(), Some(Duration::ZERO)).unwrap();
+        drop(client);
+        assert!(server.wait(PollFlags::HUP, None).unwrap());
+
+        assert_eq!(server.receive(&mut [0; 100], false).unwrap(), 4);
+        let errors = queries.map(|query| query(&server).map(|error| error.kind()));
+        assert_eq!(errors, [Some(ErrorKind::ConnectionReset), None]);
+    }
+}
+
 /// The holder of a pinned certificate has a key, and could sign a certificate for any name with it.
 #[test]
 fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
