@@ -120,6 +120,8 @@ fn a_reset_behind_data_is_reported_once() {
     let of = context(issuer.member("a", &["localhost"]));
     for queries in [[by_reading, by_asking], [by_asking, by_reading]] {
         let (client, server) = streams(&of, &of);
+        // The reset would discard data that is still held back.
+        client.socket().set_nodelay(true).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| server.finish_handshake(TIMEOUT).unwrap());
             (&client).write_all(b"data").unwrap();
