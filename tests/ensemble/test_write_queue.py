@@ -144,6 +144,26 @@ def test_a_slow_batch_is_read_and_its_ping_answered(scope, index):
 
 
 @pytest.mark.needs("cc")
+def test_writes_of_long_acls_stay_within_the_room_for_writes(scope):
+    """A decoded ACL takes about five times the size of its request."""
+    cluster = start(scope, "ooo", memory_limit_mib=64, sync_delay=0)
+    writers = [client for server in cluster.servers for client in clients(server, 2)]
+    acl = wire.acl(*[(31, "ip", f"10.0.0.{host}") for host in range(200)], (31, "world", "anyone"))
+    batch = [(wire.SET_ACL, wire.jute("/own", acl, -1))] * 600
+    cluster.set_sync_delay(0.3)
+
+    peak = 0
+    with concurrent.futures.ThreadPoolExecutor(len(writers)) as pool:
+        runs = [pool.submit(writer.run, batch) for writer in writers]
+        while concurrent.futures.wait(runs, 0.1).not_done:
+            for server in cluster.servers:
+                peak = max(peak, server.request("/metrics").by_label("oxkeeper_memory_ledger_bytes")["writes"])
+
+    equal([run.result() for run in runs], [[0] * len(batch)] * len(writers))
+    assert 1 << 20 < peak < 26 << 20
+
+
+@pytest.mark.needs("cc")
 def test_a_ping_in_the_socket_overtakes_a_batch_at_the_outstanding_limit(scope):
     [server] = start(scope, "o", "globalOutstandingLimit=2", sync_delay=0).servers
     sender = server.client(timeout_ms=12_000)

@@ -2,6 +2,7 @@
 
 use crate::extension::capability::{self, Capabilities};
 
+pub use crate::client::acl_size::decoded_acl_bytes;
 pub use crate::extension::flow_control::{LagNotice, Permit, WritePause};
 pub use crate::splice::{SharedBytes, Splices};
 pub use crate::txn::node_write::{copied_bytes, is_node_write, multi_parts, write_time};

@@ -1,5 +1,6 @@
 //! Records of the client port: connect, request header and bodies, replies, watch events.
 
+pub(crate) mod acl_size;
 mod connect;
 pub mod keeper;
 mod multi;

@@ -72,7 +72,7 @@ fn copied_from_record(op: i32, r: &mut Reader) -> Copied {
 }
 
 #[inline(never)]
-fn copied_acl(r: &mut Reader) -> Copied {
+pub(crate) fn copied_acl(r: &mut Reader) -> Copied {
     sum_over_items(r, |r| {
         let _perms = r.int()?;
         Ok(size_of::<Acl>() + copied_text(r)? + copied_text(r)?)

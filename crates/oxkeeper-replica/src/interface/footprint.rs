@@ -1,6 +1,6 @@
 //! What a replica holds in memory besides the tree, for the I/O layer's flow control.
 
-use oxkeeper_proto::internal::{copied_bytes, multi_parts};
+use oxkeeper_proto::internal::{copied_bytes, decoded_acl_bytes, multi_parts};
 use oxkeeper_types::{Id, Millis, OpCode};
 
 /// The memory of a request, a transaction or a part of a multi, apart from its body.
@@ -44,8 +44,12 @@ pub fn parts_weight(count: usize) -> usize {
 #[inline]
 pub fn txn_weight(txn: &[u8]) -> usize {
     let parts = multi_parts(txn);
-    let unusual = copied_bytes(txn).saturating_sub(USUAL_COPIED_BYTES * (1 + parts));
-    weight(txn.len()) + parts_weight(parts) + unusual
+    weight(txn.len()) + parts_weight(parts) + beyond_usual(copied_bytes(txn), parts)
+}
+
+#[inline]
+fn beyond_usual(copied_bytes: usize, parts: usize) -> usize {
+    copied_bytes.saturating_sub(USUAL_COPIED_BYTES * (1 + parts))
 }
 
 /// What a write or a sync counts for. `auth` has the identities of its connection, which are copied
@@ -59,18 +63,19 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
         expanded_bytes(op, body, auth) + identity_bytes(auth)
     };
 
-    weight(bytes) + request_parts_weight(op, body)
+    let parts = request_parts(op, body);
+    weight(bytes) + parts_weight(parts) + beyond_usual(decoded_acl_bytes(op, body), parts)
 }
 
 /// The memory that a write takes beyond that of any request.
 pub(crate) fn held_size(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
-    expanded_bytes(op, body, auth) + request_parts_weight(op, body)
+    expanded_bytes(op, body, auth) + parts_weight(request_parts(op, body))
 }
 
 #[inline]
-fn request_parts_weight(op: OpCode, body: &[u8]) -> usize {
+fn request_parts(op: OpCode, body: &[u8]) -> usize {
     match op {
-        OpCode::Multi => parts_weight(estimate_parts(body)),
+        OpCode::Multi => estimate_parts(body),
         _ => 0,
     }
 }
@@ -152,6 +157,25 @@ mod tests {
         let mut encoded = Vec::new();
         records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
         assert_eq!(txn_weight(&encoded), encoded.len() + 101 * OVERHEAD_BYTES);
+    }
+
+    #[test]
+    fn a_request_counts_for_its_decoded_acl_like_its_transaction() {
+        let set_acl = |entries: i32| {
+            let entry = b"\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
+            let acl = entry.repeat(entries as usize);
+            [b"\0\0\0\x02/a", &entries.to_be_bytes()[..], &acl, &[0; 4]].concat()
+        };
+
+        let usual = set_acl(1);
+        let of_usual = request_weight(OpCode::SetAcl, &usual, &[]);
+        assert_eq!(of_usual, weight(usual.len()));
+
+        // The transaction has the same record behind its header.
+        let long = set_acl(1000);
+        let txn = [&[0; 28][..], &OpCode::SetAcl.number().to_be_bytes(), &long].concat();
+        let of_long = request_weight(OpCode::SetAcl, &long, &[]);
+        assert!(of_long > 4 * long.len() && txn_weight(&txn).abs_diff(of_long) < 100);
     }
 
     #[test]

@@ -33,8 +33,8 @@ pub(crate) const WINDOW_BYTES_MAX: usize = 16 << 20;
 /// or a learner.
 pub(crate) const WRITE_COPIES: usize = 4;
 
-/// A smaller ensemble does not get larger windows. With little memory, they would take several syncs
-/// and crowd out watches and buffers.
+/// A smaller ensemble does not get larger windows, nor the learners' queues that go with them. With
+/// little memory, they would take several syncs and crowd out watches and buffers.
 const MEMBERS_MIN: usize = 3;
 
 /// The threads and buffers of a leader's links to one member. [`BASE_BYTES`] has room for those of
