@@ -80,6 +80,18 @@ pub fn fixup_acl(
     ValidAcl::new(options, caller, acl)?.expand(&mut budget)
 }
 
+/// Keeps the first of equal entries. It works in place, because a list can take megabytes.
+fn remove_duplicates(entries: &mut Vec<Acl>) {
+    let mut is_first = {
+        let mut seen = BTreeSet::new();
+        let flags: Vec<bool> = entries.iter().map(|entry| seen.insert(entry)).collect();
+        flags.into_iter()
+    };
+
+    entries.retain(|_| is_first.next() == Some(true));
+    entries.shrink_to_fit();
+}
+
 /// A validated, deduplicated ACL whose `auth` entries are not expanded yet. ZooKeeper reports
 /// `InvalidAcl` before `NoAuth`, so validation must precede authorisation; the expansion, which
 /// multiplies the size, follows it.
@@ -125,12 +137,7 @@ impl<'a> ValidAcl<'a> {
         }
 
         if entries.len() > 1 {
-            let mut seen = BTreeSet::new();
-            entries = entries
-                .iter()
-                .filter(|entry| seen.insert(*entry))
-                .cloned()
-                .collect();
+            remove_duplicates(&mut entries);
         }
 
         Ok(ValidAcl {
