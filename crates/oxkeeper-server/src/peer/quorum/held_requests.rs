@@ -7,7 +7,8 @@
 
 use oxkeeper_proto::internal::Permit;
 use oxkeeper_proto::internal::lease::is_report_packet;
-use oxkeeper_proto::quorum::{Forwarded, Packet};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_replica::internal::request_weight;
 use oxkeeper_types::OpCode;
 use std::collections::VecDeque;
 
@@ -28,7 +29,7 @@ pub(super) struct HeldRequests {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Clearance {
-    NeedsPermit,
+    NeedsPermit { weight: usize },
     AwaitsPermit,
     Free,
 }
@@ -40,23 +41,12 @@ impl HeldRequests {
 
     /// Takes the packet if it must wait. `ahead` is the number of unsent bytes that are not held.
     pub(crate) fn hold(&mut self, packet: &Packet, ahead: usize) -> bool {
-        let is_large = |bytes: usize| {
-            bytes > UNPERMITTED_BYTES_MAX && self.window.is_some_and(|window| bytes > window)
-        };
-        let clearance = match packet {
-            Packet::Request { request, .. }
-                if is_large(request.body.len()) && is_write(request) =>
-            {
-                Clearance::NeedsPermit
-            }
-            _ => Clearance::Free,
-        };
-
+        let clearance = self.clearance(packet);
         let must_wait = match packet {
             Packet::Ack { .. } | Packet::Ping { .. } => false,
             _ if is_report_packet(packet) => false,
             Packet::Request { .. } if ahead >= AHEAD_BYTES_MAX => true,
-            _ => clearance == Clearance::NeedsPermit || !self.packets.is_empty(),
+            _ => clearance != Clearance::Free || !self.packets.is_empty(),
         };
 
         if must_wait {
@@ -69,6 +59,19 @@ impl HeldRequests {
         must_wait
     }
 
+    fn clearance(&self, packet: &Packet) -> Clearance {
+        // Control messages and a `sync` leave nothing in the leader's memory.
+        if let Packet::Request { request, auth } = packet
+            && request.body.len() > UNPERMITTED_BYTES_MAX
+            && let Some(op) = OpCode::from_number(request.op).filter(|op| op.is_write())
+            && let weight = request_weight(op, &request.body, auth)
+            && self.window.is_some_and(|window| weight > window)
+        {
+            return Clearance::NeedsPermit { weight };
+        }
+        Clearance::Free
+    }
+
     pub(crate) fn on_permit(&mut self) {
         if let Some((_, clearance @ Clearance::AwaitsPermit)) = self.packets.front_mut() {
             *clearance = Clearance::Free;
@@ -77,13 +80,13 @@ impl HeldRequests {
 
     /// What to write next: the oldest packets, or the request for the first one's permit.
     pub(crate) fn release(&mut self) -> Option<Vec<u8>> {
-        let (first, clearance) = self.packets.front_mut()?;
-        match clearance {
+        let (_, clearance) = self.packets.front_mut()?;
+        match *clearance {
             Clearance::AwaitsPermit => return None,
-            Clearance::NeedsPermit => {
+            Clearance::NeedsPermit { weight } => {
                 *clearance = Clearance::AwaitsPermit;
                 let mut request = Vec::new();
-                Permit::Request(first.len()).encode().write(&mut request);
+                Permit::Request(weight).encode().write(&mut request);
                 return Some(request);
             }
             Clearance::Free => {}
@@ -102,24 +105,25 @@ impl HeldRequests {
     }
 }
 
-/// Control messages and a `sync` leave nothing in the leader's memory.
-fn is_write(request: &Forwarded) -> bool {
-    OpCode::from_number(request.op).is_some_and(OpCode::is_write)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use oxkeeper_proto::extension::message::Message;
     use oxkeeper_proto::internal::lease::{HolderId, LeaseMessage};
+    use oxkeeper_proto::quorum::Forwarded;
+    use oxkeeper_replica::internal::weight;
     use oxkeeper_types::{ServerId, SessionId, Xid};
 
     fn write_of(bytes: usize) -> Packet {
+        forwarded(OpCode::SetData, vec![0; bytes])
+    }
+
+    fn forwarded(op: OpCode, body: Vec<u8>) -> Packet {
         let request = Forwarded {
             session: SessionId(1),
             xid: Xid(1),
-            op: OpCode::SetData.number(),
-            body: vec![0; bytes].into(),
+            op: op.number(),
+            body: body.into(),
         };
         let auth = [].into();
         Packet::Request { request, auth }
@@ -137,11 +141,11 @@ mod tests {
         let mut held = HeldRequests::default();
         assert!(!held.hold(&large, 0));
 
-        held.window = Some(100_000);
+        held.window = Some(weight(100_000));
         assert!(!held.hold(&write_of(100_000), 0));
         assert!([&large, &small, &large].iter().all(|it| held.hold(it, 0)));
 
-        let request = encoded(&[&Permit::Request(encoded(&[&large]).len()).encode()]);
+        let request = encoded(&[&Permit::Request(weight(100_001)).encode()]);
         assert_eq!(
             [held.release(), held.release()],
             [Some(request.clone()), None]
@@ -149,6 +153,20 @@ mod tests {
         held.on_permit();
         assert_eq!(held.release(), Some(encoded(&[&large, &small])));
         assert_eq!(held.release(), Some(request));
+    }
+
+    #[test]
+    fn a_permit_is_for_the_memory_that_a_write_takes() {
+        let delete = b"\0\0\0\x02\0\xff\xff\xff\xff\0\0\0\x02/a\xff\xff\xff\xff";
+        let body = delete.repeat(5000);
+        let expected = Permit::Request(body.len() + 5001 * weight(0));
+
+        let mut held = HeldRequests {
+            window: Some(10 * body.len()),
+            ..HeldRequests::default()
+        };
+        assert!(held.hold(&forwarded(OpCode::Multi, body), 0));
+        assert_eq!(held.release(), Some(encoded(&[&expected.encode()])));
     }
 
     #[test]

@@ -30,6 +30,7 @@ pub(super) struct Load {
 #[derive(Clone, Copy)]
 pub(super) struct Request {
     pub link: LinkId,
+    /// The write's weight.
     pub bytes: usize,
     pub is_observer: bool,
 }
@@ -84,7 +85,9 @@ impl Permits {
         while let Some(index) = self.next_to_permit(load) {
             let request = self.waiting.remove(index).expect("it is waiting");
             if index == 0 {
-                self.waits_from = self.waits_from.max(load.logged) + request.bytes as u64;
+                // A write can weigh more than it adds to the log, which must not accumulate.
+                let latest = load.logged.saturating_add(load.room);
+                self.waits_from = self.waits_from.clamp(load.logged, latest) + request.bytes as u64;
             }
 
             let until = now + USE_WITHIN;
@@ -172,6 +175,18 @@ mod tests {
 
         (4..=5).for_each(|link| permits.request(request(link, false), load(0, 0)));
         assert_eq!(review(&mut permits), [LinkId(4)]);
+    }
+
+    #[test]
+    fn writes_that_log_less_than_their_weight_do_not_delay_later_ones() {
+        let mut permits = Permits::default();
+        let mut is_permitted = |second: i64, load_then| {
+            permits.request(request(1, false), load(0, 0));
+            permits.review(Millis(1000 * second), load_then, |_| Some(true)) == [LinkId(1)]
+        };
+
+        assert!((0..100).all(|second| is_permitted(second, load(0, 0))));
+        assert!(is_permitted(100, load(ROOM, 3 * ROOM)));
     }
 
     #[test]
