@@ -7,11 +7,9 @@ use oxkeeper_types::OpCode;
 
 /// The memory that decoding allocates for a request's ACLs, which is several times their encoded
 /// size. A malformed request counts for nothing, since it becomes no more than an error.
-#[inline]
 pub fn decoded_acl_bytes(op: OpCode, body: &[u8]) -> usize {
     let r = &mut Reader::unbounded(body);
     let bytes = match op {
-        OpCode::SetData | OpCode::Delete | OpCode::Sync => Ok(0),
         OpCode::Multi => of_parts(r),
         _ => of_operation(op, r),
     };

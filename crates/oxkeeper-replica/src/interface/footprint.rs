@@ -56,6 +56,19 @@ fn beyond_usual(copied_bytes: usize, parts: usize) -> usize {
 /// into a forwarded request.
 #[inline]
 pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
+    // Each write is weighed several times, so the commonest must not pay for a call.
+    if auth.len() <= 1 && !may_have_acl(op) {
+        return weight(body.len());
+    }
+    full_request_weight(op, body, auth)
+}
+
+#[inline]
+fn may_have_acl(op: OpCode) -> bool {
+    !matches!(op, OpCode::SetData | OpCode::Delete | OpCode::Sync)
+}
+
+fn full_request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
     // Every connection has its address, which is small and never becomes part of an ACL.
     let bytes = if auth.len() <= 1 {
         body.len()
@@ -96,9 +109,10 @@ fn estimate_parts(multi: &[u8]) -> usize {
 /// The size of a request once each `auth` entry of its ACLs has become the identities. A value that
 /// looks like such an entry counts too, which only slows its writer.
 fn expanded_bytes(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
-    let entries = match op {
-        OpCode::SetData | OpCode::Delete | OpCode::Sync => 0,
-        _ => memchr::memmem::find_iter(body, AUTH_SCHEME).count(),
+    let entries = if may_have_acl(op) {
+        memchr::memmem::find_iter(body, AUTH_SCHEME).count()
+    } else {
+        0
     };
     body.len() + (entries * identity_bytes(auth)).min(expansion_budget(body.len()))
 }
