@@ -49,7 +49,7 @@ impl WritePause {
 pub enum Permit {
     /// To the learner: the bytes that it may have in flight. A larger write needs a permit.
     Window(usize),
-    /// From the learner: its next request takes this much memory.
+    /// From the learner: its next request counts this much against the window.
     Request(usize),
     /// To the learner: it may send that request.
     Given,
